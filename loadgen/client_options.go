@@ -75,6 +75,7 @@ func (t *target) fetchOpts() []kgo.Opt {
 		kgo.ClientID(cmp.Or(t.cfg.ClientID, client.ID+"-reader")),
 		kgo.Rack(t.cfg.Client.Rack),
 		kgo.KeepControlRecords(),
+		kgo.FetchMaxWait(javaFetchWait),
 		kgo.FetchMaxBytes(fetchMaxBytes),
 		kgo.FetchMaxPartitionBytes(partitionFetchBytes),
 	)

@@ -19,7 +19,7 @@ type ClientSettings struct {
 	FetchMinBytes          int           `json:"fetch_min_bytes,omitempty"`           // default 1
 	FetchMaxBytes          int           `json:"fetch_max_bytes,omitempty"`           // default 16 MiB
 	MaxPartitionFetchBytes int           `json:"max_partition_fetch_bytes,omitempty"` // default 4 MiB
-	FetchMaxWait           time.Duration `json:"fetch_max_wait_ns,omitempty"`         // default 5 s
+	FetchMaxWait           time.Duration `json:"fetch_max_wait_ns,omitempty"`         // default 500 ms
 	// Rack lets the consumers fetch from a follower in that rack (KIP-392).
 	Rack string `json:"rack,omitempty"`
 	// GroupProtocol is ClassicProtocol (the default) or ConsumerProtocol.
@@ -27,6 +27,10 @@ type ClientSettings struct {
 	// The pause before a retry doubles from RetryBackoff (default 100 ms) to RetryBackoffMax (default 1 s).
 	RetryBackoff    time.Duration `json:"retry_backoff_ns,omitempty"`
 	RetryBackoffMax time.Duration `json:"retry_backoff_max_ns,omitempty"`
+	// ProcessingTime is how long a consumer works on each record before it takes the next.
+	ProcessingTime time.Duration `json:"processing_time_ns,omitempty"`
+	// StickyBytes, if set, replaces Config.Spread.
+	StickyBytes int `json:"sticky_bytes,omitempty"`
 }
 
 // These are the values of ClientSettings.GroupProtocol.
@@ -38,6 +42,9 @@ const (
 const (
 	// These are the defaults of retry.backoff.ms and retry.backoff.max.ms in Java clients.
 	javaBackoffMin, javaBackoffMax = 100 * time.Millisecond, time.Second
+	javaFetchWait                  = 500 * time.Millisecond // the default of fetch.max.wait.ms
+
+	processingMax = 10 * time.Second
 
 	fetchMaxBytes, partitionFetchBytes = 16 << 20, 4 << 20
 	fetchBytesLimit                    = 100 << 20 // the largest response that franz-go accepts by default
@@ -48,17 +55,19 @@ type clientFile struct {
 	FetchMinBytes  string `yaml:"fetch-min-bytes" doc:"bytes that a broker collects before it answers a fetch (default 1)"`
 	FetchMaxBytes  string `yaml:"fetch-max-bytes" doc:"maximum size of a fetch response (default 16MiB)"`
 	PartitionBytes string `yaml:"max-partition-fetch-bytes" doc:"maximum size of one partition's part of a fetch response (default 4MiB)"`
-	FetchMaxWait   string `yaml:"fetch-max-wait-ms" doc:"how long a broker waits for fetch-min-bytes (default 5000)"`
+	FetchMaxWait   string `yaml:"fetch-max-wait-ms" doc:"how long a broker waits for fetch-min-bytes (default 500)"`
 	Rack           string `yaml:"client-rack" doc:"the consumers' rack, so that they can fetch from a follower"`
 	GroupProtocol  string `yaml:"group-protocol" doc:"with groups: classic, or consumer for KIP-848 (default classic)"`
 	Inflight       string `yaml:"max-in-flight-requests-per-connection" doc:"the same as --inflight"`
 	Backoff        string `yaml:"retry-backoff-ms" doc:"first pause before a retry (default 100)"`
 	BackoffMax     string `yaml:"retry-backoff-max-ms" doc:"longest pause before a retry (default 1000)"`
+	ProcessingTime string `yaml:"processing-time" doc:"how long a consumer works on each record, such as 2ms (default 0)"`
+	StickyBytes    string `yaml:"sticky-bytes" doc:"bytes without a key that go to one partition in a row (default up to 64KiB)"`
 }
 
 const inflightKey = "max-in-flight-requests-per-connection"
 
-// ClientKeys lists the settings that Config.SetClient accepts. They have Kafka's names, with hyphens for the dots.
+// ClientKeys lists the settings that Config.SetClient accepts. Most have Kafka's names, with hyphens for the dots.
 func ClientKeys() []textfile.Key { return textfile.Keys(clientFile{}) }
 
 // value returns the text of a key, or false if the key is not a client setting.
@@ -81,10 +90,17 @@ func (c *Config) SetClient(name, text string) error {
 		return nil
 	}
 	if to := map[string]*int{"fetch-min-bytes": &s.FetchMinBytes, "fetch-max-bytes": &s.FetchMaxBytes,
-		"max-partition-fetch-bytes": &s.MaxPartitionFetchBytes}[name]; to != nil {
+		"max-partition-fetch-bytes": &s.MaxPartitionFetchBytes, "sticky-bytes": &s.StickyBytes}[name]; to != nil {
 		n, err := ParseBytes(name, text)
 		*to = int(n)
 		return cmp.Or(err, positive(name, n))
+	}
+	if name == "processing-time" {
+		d, err := time.ParseDuration(strings.ReplaceAll(text, " ", ""))
+		if s.ProcessingTime = d; err != nil {
+			return usage("%s %q: want a time with a unit, such as 2ms", name, text)
+		}
+		return nil
 	}
 	n, err := strconv.ParseUint(strings.ReplaceAll(text, "_", ""), 10, 31)
 	to := map[string]*time.Duration{"fetch-max-wait-ms": &s.FetchMaxWait, "retry-backoff-ms": &s.RetryBackoff,
@@ -92,6 +108,8 @@ func (c *Config) SetClient(name, text string) error {
 	switch {
 	case to == nil && name != inflightKey:
 		return usage("unknown client setting %q", name)
+	case err == nil && to == &s.FetchMaxWait: // franz-go accepts no shorter wait
+		*to = max(time.Duration(n)*time.Millisecond, retryEveryMin)
 	case err != nil || n == 0:
 		return usage("%s %q: want a whole number above 0", name, text)
 	case to == nil:
@@ -127,8 +145,12 @@ func (c *Config) validateClient() error {
 		return usage("a group protocol needs consumer groups: add --groups")
 	case s.GroupProtocol == ConsumerProtocol && c.RebalanceEvery != 0:
 		return usage("a member cannot force a rebalance with the group protocol consumer: omit --rebalance-every")
-	case len(s.fetchOpts()) > 0 && c.Consumers == 0:
-		return usage("the fetch settings apply only to consumers: add --consumers, --groups or --read")
+	case s.ProcessingTime < 0 || s.ProcessingTime > processingMax:
+		return usage("processing-time %v: want 0 to %v", s.ProcessingTime, processingMax)
+	case s.ProcessingTime > 0 && c.piped():
+		return usage("the reader of a pipeline only measures: omit processing-time")
+	case (len(s.fetchOpts()) > 0 || s.ProcessingTime > 0) && c.Consumers == 0:
+		return usage("the fetch settings and processing-time apply only to consumers: add --consumers or --groups")
 	}
 	return nil
 }

@@ -55,7 +55,8 @@ const (
 	bufferedMax        = 1 << 30 // limit on the total bytes that all producers buffer
 	slotsMax           = 1 << 16 // records that one producer may buffer, regardless of size
 
-	forever = 20 * 365 * 24 * time.Hour // the Duration of a run with UntilStopped
+	durationDefault = 30 * time.Second
+	forever         = 20 * 365 * 24 * time.Hour // the Duration of a run with UntilStopped
 
 	retryEveryMin = 10 * time.Millisecond // the minimum that franz-go accepts
 )
@@ -192,6 +193,11 @@ type Config struct {
 	// the topics' metadata about once a second. It also measures each broker; see Detail.Breakdown.
 	Events bool
 
+	// Limits holds the SLO of a workload file. The run does not judge it.
+	Limits []string
+	// Notes are added to Detail.Notes.
+	Notes []string
+
 	// Agents, if set, send and consume the records instead of this process. Run closes their connections.
 	Agents []Agent
 
@@ -281,11 +287,17 @@ func (c *Config) setDefaults() {
 		c.SteadyFor = cmp.Or(c.SteadyFor, max(min(steadyForDefault, c.Duration/2), timeseries.SteadyMin))
 	}
 	c.Verify = c.Verify || c.VerifyLive
+	if curve := c.Profile.Curve; c.Records == 0 && curve != nil {
+		c.Duration = cmp.Or(c.Duration, curve.Length())
+	}
 	if c.Records == 0 {
-		c.Duration = cmp.Or(c.Duration, 30*time.Second)
+		c.Duration = cmp.Or(c.Duration, durationDefault)
 	}
 	// By default, each agent has a producer, and all topics have equally many producers.
 	topics := max(c.topicCount(), 1)
+	if c.weighsTopics() {
+		topics = 1
+	}
 	c.Producers = cmp.Or(c.Producers, (max(2, len(c.Agents))+topics-1)/topics*topics)
 	if c.Groups > 0 {
 		c.Consumers, c.GroupPrefix = cmp.Or(c.Consumers, 1), cmp.Or(c.GroupPrefix, client.ID)
@@ -302,6 +314,7 @@ func (c *Config) setDefaults() {
 	c.Seed = cmp.Or(c.Seed, 1)
 	c.Compression = cmp.Or(c.Compression, "none")
 	c.Inflight = cmp.Or(c.Inflight, 5)
+	c.Spread = cmp.Or(c.Client.StickyBytes, c.Spread)
 	c.fitsSpread, c.Spread = c.fitsSpread || c.Spread == 0, cmp.Or(c.Spread, StickyBytes)
 	c.DeliveryTimeout = cmp.Or(c.DeliveryTimeout, time.Minute)
 	c.DrainTimeout = cmp.Or(c.DrainTimeout, 30*time.Second)
@@ -422,6 +435,7 @@ func (c *Config) effective() map[string]any {
 		"commit_every_ns": c.CommitEvery, "abort_share": c.AbortShare, "isolation": c.Isolation,
 		"tombstones": c.Tombstones, "client": c.Client, "read_topic": c.Pipeline.Topic,
 		"read_brokers": c.Pipeline.Brokers, "read_transformed": c.Pipeline.Transforms,
+		"weights": c.Workload.Weights, "header_bytes": c.Workload.HeaderBytes,
 	}
 	if s := c.Workload.Samples; s != nil {
 		optional["sample_values"], optional["sample_keys"] = len(s.values()), len(s.Keys)

@@ -67,7 +67,7 @@ func (c *Config) validate() error {
 func (c *Config) validateParts() error {
 	if err := cmp.Or(c.Workload.validate(), c.Profile.validate(), checkLogin(&c.TLS, &c.SASL), c.validateTopics(),
 		c.validateConsumers(), c.validateTransactions(), c.validateCompaction(), c.validateClient(),
-		c.validatePipeline()); err != nil {
+		c.validatePipeline(), c.validateShapes()); err != nil {
 		return err
 	}
 	_, compresses := codecs[c.Compression]

@@ -70,7 +70,7 @@ func (c *Config) validatePipeline() error {
 	}
 }
 
-// addCopy repeats the header of the record in s as a record header, unless it already is one.
+// addCopy adds the header of the record in s as a record header, unless it already is one.
 func (s *slot) addCopy(header []byte) {
 	n := len(s.rec.Headers)
 	if n == int(s.covered) {

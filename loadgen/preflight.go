@@ -48,6 +48,7 @@ func (s *session) preflight(ctx context.Context) error {
 		cfg.BatchBytes = max(cfg.BatchBytes, cfg.sizes.batch-batchRoom+batchHeaderBytes)
 	}
 	cfg.fitSpread(s.layout.Len())
+	s.notes = append(s.notes, cfg.shapeNotes(s.layout)...)
 	explicit := cfg.BatchBytes > 0
 	for i := range s.topics.List {
 		topic := &s.topics.List[i]
@@ -102,7 +103,7 @@ func (c *Config) checkReadable(topic *client.Topic, configs topicConfigs) error 
 		length += time.Duration(float64(c.Records) / c.Rate * 1e9)
 	}
 	var bytes float64 // per partition; 0 if unknown
-	if c.Compression == "none" {
+	if c.Compression == "none" && c.Workload.Weights == nil && c.Profile.Curve == nil {
 		bytes = c.Rate * length.Seconds() * float64(c.sizes.least) / float64(c.topicCount()*len(topic.Leaders))
 	}
 	exceeds := func(amount float64, name string) bool {
@@ -138,6 +139,12 @@ func (c *Config) fitSpread(partitions int) {
 		records = min(records, float64(c.Records)/sweepsMin)
 	}
 	pairs := float64(partitions) * max(float64(c.Producers)/float64(c.topicCount()), 1) // of producer and partition
+	if c.weighsTopics() {
+		pairs = float64(partitions * c.Producers)
+	}
+	if c.Workload.Weights != nil { // uneven shares need finer steps
+		pairs *= 10
+	}
 	if c.fitsSpread {
 		c.Spread = int(max(min(records/pairs*float64(c.sizes.buffer), StickyBytes), 1))
 	}

@@ -75,7 +75,8 @@ type producer struct {
 	turn   int   // counts the records; the topics take turns, and each round over them has the next samples
 	part   int32 // current partition for records without a key
 	pinned bool
-	step   int32 // amount added to the partition number when the producer switches partitions
+	picks  uint64 // the position in the sequence that picks weighted partitions
+	step   int32  // amount added to the partition number when the producer switches partitions
 	// untouched counts the partitions that have yet to get their first record of the warm-up. The client holds back a
 	// partition's second batch until the first is acknowledged, and that wait must not fall into the timed window.
 	untouched int32
@@ -117,11 +118,15 @@ func newProducer(l *load, id int, rec *recorder) *producer {
 	p.ledger = proof.NewLedger(int(p.partitions))
 	p.part = int32(roster.seat(id)) % p.partitions
 	// If there are enough closed-loop clients to cover all partitions, each client sends to only one partition.
-	p.pinned = cfg.ClosedLoop > 0 && roster.writers(p.firstTopic) >= int(p.partitions)
+	p.pinned = cfg.ClosedLoop > 0 && roster.writers(p.firstTopic) >= int(p.partitions) && l.router == nil
+	if l.router != nil {
+		p.picks = uint64(id) * 1_000_003
+		p.part = p.pickPartition()
+	}
 	if cfg.Events {
 		p.heard = make([]int64, p.partitions)
 	}
-	if cfg.measuresBrokers() && cfg.Warmup > 0 {
+	if cfg.measuresBrokers() && cfg.Warmup > 0 && l.router == nil {
 		p.untouched = p.partitions
 	}
 	if cfg.measuresBrokers() {

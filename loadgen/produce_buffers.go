@@ -15,8 +15,8 @@ import (
 type slot struct {
 	rec      kgo.Record
 	value    []byte // full-length buffer, owned by the slot
-	size     int    // length of the used part of the value buffer
-	body     uint32 // proof.BodyCRC of value[:size]
+	size     int    // length of the record's value
+	body     uint32 // the checksum of the part of the value that is not the header
 	key      [keyBytes]byte
 	headers  []kgo.RecordHeader // reused for the record headers; nil without samples
 	covered  uint8              // how many of the record headers are the user's
@@ -110,7 +110,7 @@ func newSlots(n int, w *Workload, seed, producer uint64) []slot {
 	rng := rand.NewChaCha8(key)
 	d, cell := newDraws(w, seed, producer), bodyCell
 	if n == 1 && !w.Size.fixed() { // every prefix of the value must be equally compressible
-		cell = min(max(w.Size.Mean/8, 16), bodyCell)
+		cell = min(max(w.Size.mean()/8, 16), bodyCell)
 	}
 	sizes, total, sampled := make([]int, n), 0, w.Samples.bufferBytes()
 	for i := range sizes {
@@ -119,22 +119,35 @@ func newSlots(n int, w *Workload, seed, producer uint64) []slot {
 			sizes[i] = sampled
 		case n == 1:
 			sizes[i] = w.Size.max()
+			if !w.Size.fixed() {
+				sizes[i] = max(sizes[i], 2*proof.HeaderBytes) // any smaller value fits too
+			}
 		default:
 			sizes[i] = d.size()
 		}
-		total += sizes[i]
+		total += usedBytes(sizes[i])
 	}
 	slab := make([]byte, total)
 	slots := make([]slot, n)
 	for i := range slots {
 		s := &slots[i]
-		s.value, slab = slab[:sizes[i]:sizes[i]], slab[sizes[i]:]
-		s.size = sizes[i]
-		fillBody(s.value, cell, w.Compressibility, rng)
-		s.body = proof.BodyCRC(s.value)
+		used := usedBytes(sizes[i])
+		s.value, slab = slab[:used:used], slab[used:]
+		fillBody(s.value[proof.HeaderBytes:], cell, w.Compressibility, rng)
+		s.setSize(sizes[i])
 	}
 	return slots
 }
+
+// usedBytes returns how much of a slot's buffer a value needs. A value that cannot hold the header follows the header.
+func usedBytes(size int) int {
+	if size < proof.HeaderBytes {
+		return proof.HeaderBytes + size
+	}
+	return size
+}
+
+func (s *slot) setSize(size int) { s.size, s.body = size, proof.BodyCRC(s.value[:usedBytes(size)]) }
 
 // waitSlot counts a backpressure event and blocks until record buffers are free. It returns one of them, or nil if ctx
 // ends first.

@@ -1,11 +1,13 @@
 package loadgen
 
+import "dyno/loadgen/internal/shape"
+
 // StickyBytes is the default of Config.Spread: how many bytes of keyless records a producer sends to one partition
 // before it switches to the next. The value matches franz-go's default partitioner.
 const StickyBytes = 64 << 10
 
-// nextPartition assigns partitions round-robin. It switches after Config.Spread bytes, or after every record in a
-// closed loop.
+// nextPartition assigns partitions round-robin, or by their weights. It switches after Config.Spread bytes, or after
+// every record in a closed loop.
 func (p *producer) nextPartition(size int) int32 {
 	part := p.part
 	if p.pinned {
@@ -17,12 +19,28 @@ func (p *producer) nextPartition(size int) int32 {
 	}
 	if p.room <= 0 || p.load.cfg.ClosedLoop > 0 {
 		p.room = p.load.cfg.Spread
-		p.part += p.step
-		if p.part >= p.partitions {
+		if p.load.router != nil {
+			p.part = p.pickPartition()
+		} else if p.part += p.step; p.part >= p.partitions {
 			p.part %= p.step
 		}
 	}
 	return part
+}
+
+// pickPartition returns the producer's next partition in a load with weights.
+func (p *producer) pickPartition() int32 {
+	p.picks++
+	return p.load.router.Pick(shape.Spaced(p.picks), p.first, p.partitions)
+}
+
+// partitionOfKey returns the partition of a generated key within a topic.
+func (l *load) partitionOfKey(topic, key int) int32 {
+	if partition, weighted := l.router.OfKey(topic, key); weighted {
+		return partition
+	}
+	from, to := l.layout.Range(topic)
+	return keyPartition(int32(key), int(to-from))
 }
 
 // keyPartition maps a key to a partition with a multiplicative hash that is the same for every producer and run.

@@ -8,6 +8,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"time"
+
+	"dyno/loadgen/internal/shape"
 )
 
 // Arrivals is the distribution of send times in an open-loop run.
@@ -27,6 +29,8 @@ type Profile struct {
 	BurstDuty   float64       `json:"burst_duty"`      // the burst's share of the period, in (0, 1]; default 0.2
 	// steps from the start of the warm-up to the end of the run; default 5
 	Steps int `json:"steps"`
+	// Curve, if set, varies the rate of the timed window around Config.Rate, which is its mean; see Config.SetShape.
+	Curve *shape.Curve `json:"curve,omitempty"`
 }
 
 func (p *Profile) setDefaults() {
@@ -61,8 +65,10 @@ type arrivals struct {
 	profile Profile
 	rate    float64 // this sender's records per ns
 	rng     *rand.Rand
-	count   float64 // time of the next arrival, measured in expected arrivals
-	span    float64 // duration of a step profile's ramp, in ns
+	count   float64     // time of the next arrival, measured in expected arrivals
+	span    float64     // duration of a step profile's ramp, in ns
+	warp    *shape.Warp // the rate curve, which begins after the warm-up; nil if there is none
+	warmup  float64     // in ns
 }
 
 // newArrivals returns the schedule of one sender. A step profile ramps up over the warm-up and the timed window.
@@ -72,6 +78,7 @@ func newArrivals(cfg *Config, sender int) *arrivals {
 		rate:    cfg.Rate / float64(cfg.Producers) / 1e9,
 		rng:     rand.New(rand.NewPCG(cfg.Seed, 0x9e3779b97f4a7c15+uint64(sender))),
 		span:    float64(max(cfg.Warmup+cfg.Duration, time.Second)),
+		warp:    cfg.warp(), warmup: float64(cfg.Warmup),
 	}
 	a.count = float64(sender) / float64(cfg.Producers)
 	if cfg.Profile.Arrivals == Poisson {
@@ -83,7 +90,7 @@ func newArrivals(cfg *Config, sender int) *arrivals {
 // fill fills dst with the scheduled send times of the next records.
 func (a *arrivals) fill(dst []int64) {
 	for i := range dst {
-		dst[i] = int64(a.timeOf(a.count) + 0.5)
+		dst[i] = int64(min(a.timeOf(a.count), float64(2*forever)) + 0.5)
 		if a.profile.Arrivals == Poisson {
 			a.count += a.rng.ExpFloat64()
 		} else {
@@ -103,7 +110,29 @@ func (a *arrivals) timeOf(count float64) float64 {
 	case Step:
 		return a.stepTime(count)
 	}
-	return count / a.rate
+	even := count / a.rate
+	if a.warp != nil && even >= a.warmup {
+		return a.warmup + a.warp.Real(even-a.warmup)
+	}
+	return even
+}
+
+// countBy returns how many arrivals are expected before the given time. It is the inverse of timeOf.
+func (a *arrivals) countBy(ns float64) float64 {
+	low, high := 0.0, 1.0
+	for a.timeOf(high) < ns {
+		low, high = high, 2*high
+	}
+	for high-low > 0.01 {
+		if middle := (low + high) / 2; middle == low || middle == high {
+			break
+		} else if a.timeOf(middle) < ns {
+			low = middle
+		} else {
+			high = middle
+		}
+	}
+	return low
 }
 
 // stepTime implements timeOf for a step profile. Each of the n steps lasts span/n, and step k runs at (k+1)/n of the

@@ -43,7 +43,7 @@ func newSim(t testing.TB, cfg Config, serve server) *sim {
 	}
 	s := &sim{serve: serve}
 	l := &load{target: target{cfg: &cfg, layout: fourPartitions}, clk: &clock{manual: &s.now}, run: 1,
-		contents: newContents(cfg.Workload.Samples)}
+		contents: newContents(cfg.Workload)}
 	l.win.warmEnd = int64(cfg.Warmup)
 	l.win.end.Store(int64(cfg.Warmup + cfg.Duration))
 	s.producer = newProducer(l, 0, newRecorder(measuredSeries(&cfg)...))

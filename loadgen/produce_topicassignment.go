@@ -23,11 +23,16 @@ func every(first, step, end int) []int32 {
 
 // roster assigns the producers to the topics. If there are enough producers, they are dealt to the topics in turn.
 // Otherwise each producer gets a range of topics.
-type roster struct{ producers, topics int }
+type roster struct {
+	producers, topics int
+	shared            bool // every producer writes to every topic instead
+}
 
 // topicsOf returns the first topic of a producer, and the number of its topics.
 func (r roster) topicsOf(producer int) (first, n int) {
-	if r.producers >= r.topics {
+	if r.shared {
+		return 0, r.topics
+	} else if r.producers >= r.topics {
 		return producer % r.topics, 1
 	}
 	first = (producer*r.topics + r.producers - 1) / r.producers
@@ -36,15 +41,25 @@ func (r roster) topicsOf(producer int) (first, n int) {
 
 // writers returns the number of producers that write to a topic.
 func (r roster) writers(topic int) int {
+	if r.shared {
+		return r.producers
+	}
 	return max(1, int(share(int64(r.producers), topic, r.topics)))
 }
 
 // seat returns the position of a producer among the writers of its topic.
-func (r roster) seat(producer int) int { return producer / r.topics }
+func (r roster) seat(producer int) int {
+	if r.shared {
+		return producer
+	}
+	return producer / r.topics
+}
 
 // writer returns the producer with the given position among the writers of a topic.
 func (r roster) writer(topic, seat int) int {
-	if r.producers >= r.topics {
+	if r.shared {
+		return seat
+	} else if r.producers >= r.topics {
 		return seat*r.topics + topic
 	}
 	return topic * r.producers / r.topics

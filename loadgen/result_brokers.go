@@ -128,11 +128,12 @@ const slowestMax = 5
 // breakdown returns the brokers' and the partitions' shares of a result.
 func (s *session) breakdown(r *Result) *Breakdown {
 	b, loads, led := &Breakdown{}, s.tally.brokers, map[int32]int{}
+	router := s.cfg.Workload.router(s.layout)
 	for index, p := range s.outcome.Partitions {
 		topic, partition := s.layout.Locate(int32(index))
-		if led[s.lead[index]]++; p.Records == 0 {
+		if led[s.lead[index]]++; p.Records == 0 && !router.Unused(index) {
 			b.IdlePartitions++
-		} else if s.cfg.Acks != AcksNone {
+		} else if p.Records > 0 && s.cfg.Acks != AcksNone {
 			b.Slowest = append(b.Slowest, PartitionResult{topic, partition, s.lead[index], p.Records,
 				time.Duration(p.Sum / float64(p.Records)), time.Duration(p.Max)})
 		}

@@ -209,7 +209,8 @@ func (s seconds) response() *Quantiles {
 // levelSchedule reports whether the scheduled rate is the same in every second. Only such a run can be steady.
 func (c *Config) levelSchedule() bool {
 	p := &c.Profile
-	return c.Rate == 0 || p.Arrivals != Step && (p.Arrivals != Burst || time.Second%p.BurstPeriod == 0)
+	return c.Rate == 0 || p.Curve == nil && p.Arrivals != Step &&
+		(p.Arrivals != Burst || time.Second%p.BurstPeriod == 0)
 }
 
 // testSteadiness tests whether throughput and latency were steady in the timed window, and stores the outcome in r.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"dyno/loadgen/internal/client"
@@ -44,7 +45,7 @@ type session struct {
 
 func newSession(cfg Config) *session {
 	s := &session{target: target{cfg: &cfg, witness: client.NewWitness()}, clk: newClock(), run: rand.Uint64(), io: -1}
-	if cfg.Events {
+	if s.notes = slices.Clone(cfg.Notes); cfg.Events {
 		s.witness.Events = timeline.NewLog(s.clk.now)
 	}
 	return s

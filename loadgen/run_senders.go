@@ -13,6 +13,7 @@ import (
 	"dyno/internal/sleep"
 	"dyno/loadgen/internal/client"
 	"dyno/loadgen/internal/proof"
+	"dyno/loadgen/internal/shape"
 )
 
 // target is what every client of a run needs in order to reach the topics.
@@ -24,7 +25,9 @@ type target struct {
 	topics  *client.Topics // nil if Config.System is set
 }
 
-func (t *target) roster() roster { return roster{t.cfg.Producers, len(t.layout.Names)} }
+func (t *target) roster() roster {
+	return roster{producers: t.cfg.Producers, topics: len(t.layout.Names), shared: t.cfg.weighsTopics()}
+}
 
 // load is the part of a run that one process sends and consumes: the whole run, or one agent's share. It makes no
 // decisions. A session drives it through the steps in agent_steps.go. The capacity probe also uses this type.
@@ -37,7 +40,8 @@ type load struct {
 	part     part
 	run      uint64
 	facts    []topicFacts
-	contents *contents // nil without samples
+	contents *contents     // nil without samples
+	router   *shape.Router // nil without weights
 
 	win       window
 	began     atomic.Int64 // when the senders started
@@ -89,7 +93,7 @@ func (l *load) addRecorders(n int, which ...series) []*recorder {
 // createProducers creates this process's producers, without their clients.
 func (l *load) createProducers() {
 	cfg := l.cfg
-	l.contents = newContents(cfg.Workload.Samples)
+	l.contents, l.router = newContents(cfg.Workload), cfg.Workload.router(l.layout)
 	l.timedFrom.Store(math.MaxInt64)
 	l.trackLastValues()
 	n := l.part.count(cfg.Producers)

@@ -145,7 +145,7 @@ func (a *auditor) seeKey(p *partitionAudit, r *kgo.Record, h proof.Header, own b
 // checkKeys checks the last value of every key of a topic, after all partitions of the topic have been read.
 func (a *auditor) checkKeys(topic int, table proof.LastValues) {
 	v, name := &a.v, make([]byte, keyBytes)
-	from, to := a.load.layout.Range(topic)
+	from, _ := a.load.layout.Range(topic)
 	for key := range table {
 		state, offset := table.State(key)
 		if state != proof.KeyUnused {
@@ -155,7 +155,7 @@ func (a *auditor) checkKeys(topic int, table proof.LastValues) {
 			continue
 		}
 		putKey(name, int32(key))
-		o := a.load.offence(from+keyPartition(int32(key), int(to-from)), offset)
+		o := a.load.offence(from+a.load.partitionOfKey(topic, key), offset)
 		o.Key = string(name)
 		switch state {
 		case proof.KeyStale:

@@ -144,7 +144,7 @@ func TestHolesExcuseOnlyPossibleCompaction(t *testing.T) {
 func TestRosterIsConsistent(t *testing.T) {
 	for producers := 1; producers < 12; producers++ {
 		for topics := 1; topics < 12; topics++ {
-			r, writers := roster{producers, topics}, make([]int, topics)
+			r, writers := roster{producers: producers, topics: topics}, make([]int, topics)
 			for id := range producers {
 				first, n := r.topicsOf(id)
 				for topic := first; topic < first+n; topic++ {

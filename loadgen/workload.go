@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"dyno/loadgen/internal/proof"
+	"dyno/loadgen/internal/shape"
 )
 
 // Workload describes the sizes, keys and contents of the records.
@@ -18,6 +19,10 @@ type Workload struct {
 	Compressibility float64
 	// Samples, if set, supplies the user's own values, keys or headers.
 	Samples *Samples
+	// Weights, if set, divides the records unevenly among the topics and partitions; see Config.SetShape.
+	Weights *shape.Weights `json:",omitempty"`
+	// HeaderBytes, if set, gives each record a record header whose name and value have this size.
+	HeaderBytes int `json:",omitempty"`
 }
 
 const (
@@ -31,7 +36,7 @@ func (w *Workload) setDefaults() {
 	if s.Mean > 0 {
 		s.Sigma = cmp.Or(s.Sigma, 0.5)
 		s.Max = cmp.Or(s.Max, max(s.Mean, min(16*s.Mean, batchBytes-batchRoom)))
-	} else if s.Mean == 0 {
+	} else if s.fixed() {
 		s.Fixed = cmp.Or(s.Fixed, 1024)
 	}
 	k.Kind = cmp.Or(k.Kind, "none")
@@ -47,12 +52,11 @@ func (w *Workload) setDefaults() {
 func (w *Workload) validate() error {
 	s, k := &w.Size, &w.Keys
 	switch {
-	case s.Fixed != 0 && s.Mean != 0:
-		return usage("a record size cannot be both fixed and log-normal")
-	case s.fixed() && s.Fixed < proof.HeaderBytes || s.max() > recordBytesMax:
-		return usage("size %s: want %d bytes (the size of the verification header) to %d bytes", s, proof.HeaderBytes,
-			recordBytesMax)
-	case !s.fixed() && (s.Mean <= proof.HeaderBytes || s.Mean > s.Max || !(s.Sigma > 0 && s.Sigma <= 4)):
+	case s.Fixed != 0 && s.Mean != 0 || s.Mix != nil && (s.Fixed != 0 || s.Mean != 0):
+		return usage("a record size must be only one of fixed, log-normal and mixed")
+	case s.Fixed < 0 || s.max() > recordBytesMax:
+		return usage("size %s: want 1 to %d bytes", s, recordBytesMax)
+	case s.Mean != 0 && (s.Mean <= proof.HeaderBytes || s.Mean > s.Max || !(s.Sigma > 0 && s.Sigma <= 4)):
 		return usage("size %s: want a mean between %d and the maximum, and a sigma in (0, 4]", s, proof.HeaderBytes+1)
 	case !(w.Compressibility >= 0 && w.Compressibility <= 1):
 		return usage("compressibility %v: want 0 to 1", w.Compressibility)
@@ -71,25 +75,27 @@ func (w *Workload) validate() error {
 
 // The draws type draws one producer's record sizes and keys. The producer's sender owns it.
 type draws struct {
-	sizes Size
-	mu    float64 // the mean of the logarithm of a log-normal size
-	rng   *rand.Rand
-	key   func() int // draws the id of a key; nil if keys are not drawn
+	sizes  Size
+	spaced float64 // the last number that selected a size from a mix
+	mu     float64 // the mean of the logarithm of a log-normal size
+	rng    *rand.Rand
+	key    func() int // draws the id of a key; nil if keys are not drawn
 }
 
 func newDraws(w *Workload, seed, producer uint64) *draws {
 	d := &draws{sizes: w.Size, rng: rand.New(rand.NewPCG(seed, 0xd1b54a32d192ed03^producer))}
 	d.mu = math.Log(float64(w.Size.Mean)) - w.Size.Sigma*w.Size.Sigma/2 // a log-normal has mean exp(mu + sigma²/2)
+	d.spaced = shape.Spaced(seed + producer)
 	if w.Keys.Kind != "none" {
 		d.key = keyDraw(&w.Keys, d.rng)
 	}
 	return d
 }
 
-// fillBody fills the part of a value after its header. Each chunk of the given size, and the shorter last chunk, starts
+// fillBody fills a buffer with payload. Each chunk of the given size, and the shorter last chunk, starts
 // with random bytes and ends with a repeated byte. The compressibility sets the share of repeated bytes.
-func fillBody(value []byte, chunk int, compressibility float64, rng *rand.ChaCha8) {
-	for cell := range slices.Chunk(value[proof.HeaderBytes:], chunk) {
+func fillBody(body []byte, chunk int, compressibility float64, rng *rand.ChaCha8) {
+	for cell := range slices.Chunk(body, chunk) {
 		cut := int(math.Round((1 - compressibility) * float64(len(cell))))
 		_, _ = rng.Read(cell[:cut]) // ChaCha8's Read never fails
 		for i := range cell[cut:] {

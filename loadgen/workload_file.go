@@ -20,9 +20,10 @@ import (
 // keys are optional, except that either the file or a flag must set the pace: rate, closed-loop or saturate. To
 // saturate the cluster, the file must say `saturate: true`. A rate of 0 is rejected.
 type workloadFile struct {
-	Rate       float64 `yaml:"rate" doc:"the rate in records per second, summed over all producers"`
-	ClosedLoop int     `yaml:"closed-loop" doc:"the number of closed-loop clients, each with one record in flight; replaces rate"`
-	Saturate   bool    `yaml:"saturate" doc:"if true, send as fast as the cluster allows; replaces rate"`
+	Rate       string          `yaml:"rate" doc:"the mean rate of all producers: records per second such as 10k, or bytes such as 5MB/s"`
+	RateCurve  textfile.Inline `yaml:"rate-curve" doc:"the rate over time: equal steps such as [100, 500, 0], or points such as {0s: 100, 1m: 5k}"`
+	ClosedLoop int             `yaml:"closed-loop" doc:"the number of closed-loop clients, each with one record in flight; replaces rate"`
+	Saturate   bool            `yaml:"saturate" doc:"if true, send as fast as the cluster allows; replaces rate"`
 
 	Duration time.Duration `yaml:"duration" doc:"length of the timed window, such as 60s (default 30s)"`
 	Records  int64         `yaml:"records" doc:"the number of records after which the load ends; replaces duration"`
@@ -31,10 +32,11 @@ type workloadFile struct {
 	UntilSteady bool          `yaml:"until-steady" doc:"if true, end the window early once the load is steady"`
 	SteadyFor   time.Duration `yaml:"steady-for" doc:"how long the load must be steady before the window ends early (default 60s)"`
 
-	Size            string  `yaml:"size" doc:"value size in bytes, or lognormal:MEAN[:SIGMA[:MAX]] (default 1024)"`
-	Keys            string  `yaml:"keys" doc:"none, uniform[:COUNT], zipf[:COUNT[:SKEW]] or hot[:COUNT[:HOT[:SHARE]]]"`
-	Compressibility float64 `yaml:"compressibility" doc:"fraction of a value that compression can remove, 0 to 1 (default 0)"`
-	Compression     string  `yaml:"compression" doc:"none, gzip, snappy, lz4 or zstd (default none)"`
+	Size            textfile.Inline `yaml:"size" doc:"value size (default 1024), a mix such as {100: 9, 1KB-64KB: 1}, or lognormal:MEAN[:SIGMA[:MAX]]"`
+	HeaderBytes     string          `yaml:"header-bytes" doc:"size of a generated record header (default none)"`
+	Keys            string          `yaml:"keys" doc:"none, uniform[:COUNT], zipf[:COUNT[:SKEW]] or hot[:COUNT[:HOT[:SHARE]]]"`
+	Compressibility float64         `yaml:"compressibility" doc:"fraction of a value that compression can remove, 0 to 1 (default 0)"`
+	Compression     string          `yaml:"compression" doc:"none, gzip, snappy, lz4 or zstd (default none)"`
 
 	ValuesFrom  string `yaml:"values-from" doc:"text file with one value per line, or directory with one value per file; replaces size"`
 	KeysFrom    string `yaml:"keys-from" doc:"text file with one key per line, or directory with one key per file"`
@@ -59,6 +61,9 @@ type workloadFile struct {
 	Partitions   int               `yaml:"partitions" doc:"with --create: number of partitions of each topic (default 8)"`
 	TopicConfigs map[string]string `yaml:"topic-config" doc:"with --create: a map of topic configs, such as retention.ms: 600000"`
 
+	TopicWeights     textfile.Inline `yaml:"topic-weights" doc:"the shares of the topics, such as [8, 1, 1]; also sets the number of topics"`
+	PartitionWeights textfile.Inline `yaml:"partition-weights" doc:"the shares of a topic's partitions, such as [5, 1, 1, 1], or one such list for each topic"`
+
 	Consumers      int           `yaml:"consumers" doc:"number of consumers (default 0); with groups, the members of each group (default 1)"`
 	Groups         int           `yaml:"groups" doc:"number of consumer groups per topic; each group receives every record (default 0)"`
 	RebalanceEvery time.Duration `yaml:"rebalance-every" doc:"make each group rebalance at this interval (default never)"`
@@ -70,6 +75,8 @@ type workloadFile struct {
 	AbortShare   float64       `yaml:"abort-share" doc:"share of the transactions to abort, 0 to 1 (default 0)"`
 	Isolation    string        `yaml:"isolation" doc:"read_committed (default with transactions) or read_uncommitted"`
 	Tombstones   float64       `yaml:"tombstones" doc:"share of the records that delete their key, 0 to 1"`
+
+	SLO textfile.Inline `yaml:"slo" doc:"limits for dyno load, such as [p99=10ms, errors=0] or {p99: 10ms}"`
 
 	Client clientFile `yaml:",inline"`
 }
@@ -126,7 +133,7 @@ func ReadWorkload(path string, cfg *Config, given func(flag string) bool) (notes
 	if err != nil {
 		return nil, usage("workload %w", err)
 	}
-	for _, key := range w.keys {
+	for _, key := range w.inOrder() {
 		if w.overridden(key) || doc.Empty(key) {
 			continue
 		}
@@ -161,6 +168,14 @@ func (w *workloadReader) note(format string, args ...any) {
 	w.notes = append(w.notes, fmt.Sprintf(format, args...))
 }
 
+// inOrder returns the keys of the file, with each key after the keys on which its meaning depends.
+func (w *workloadReader) inOrder() []string {
+	last := []string{"topic-weights", "rate-curve", "rate"}
+	return slices.SortedStableFunc(slices.Values(w.keys), func(a, b string) int {
+		return slices.Index(last, a) - slices.Index(last, b)
+	})
+}
+
 func (w *workloadReader) has(key string) bool { return slices.Contains(w.keys, key) }
 
 // keyError returns an ErrUsage that points to a key, or to the file if the key is absent.
@@ -175,11 +190,15 @@ func (w *workloadReader) keyError(key, format string, args ...any) error {
 func (w *workloadReader) overridden(key string) bool {
 	switch {
 	case slices.Contains(paces, key):
-		return slices.ContainsFunc(paces, w.given)
+		return slices.ContainsFunc(paces, w.given) || w.given("rate-curve")
 	case slices.Contains(ends, key):
 		return slices.ContainsFunc(ends, w.given) || w.given("until-stopped")
 	case key == "until-steady" || key == "steady-for":
 		return w.given(key) || w.given("records") || w.given("until-stopped")
+	case key == "rate-curve":
+		return slices.ContainsFunc([]string{key, "closed-loop", "saturate", "records", "until-steady"}, w.given)
+	case key == "header-bytes":
+		return w.given(key) || w.given("headers-from")
 	case key == "arrivals":
 		return w.given("arrivals") || w.given("closed-loop") || w.given("saturate")
 	case key == "size" || key == "compressibility":
@@ -190,7 +209,8 @@ func (w *workloadReader) overridden(key string) bool {
 		return w.given(key) || w.given("inflight")
 	case key == "topic-config": // a flag overrides only the config that it names
 		return false
-	case slices.Contains([]string{"groups", "rebalance-every", "backlog", "backlog-drain", "isolation"}, key):
+	case slices.Contains([]string{"groups", "rebalance-every", "backlog", "backlog-drain", "isolation",
+		"processing-time"}, key):
 		return w.given(key) || w.noConsumers
 	}
 	return w.given(key)
@@ -201,7 +221,7 @@ func (w *workloadReader) apply(cfg *Config, key string) (err error) {
 	f := &w.file
 	switch key {
 	case "size":
-		cfg.Workload.Size, err = ParseSize(strings.ToLower(strings.ReplaceAll(f.Size, "_", "")))
+		cfg.Workload.Size, err = ParseSize(strings.ToLower(strings.ReplaceAll(string(f.Size), "_", "")))
 	case "keys":
 		cfg.Workload.Keys, err = ParseKeys(strings.ToLower(f.Keys))
 	case "compressibility":
@@ -213,8 +233,8 @@ func (w *workloadReader) apply(cfg *Config, key string) (err error) {
 		}
 	case "acks":
 		cfg.Acks, err = ParseAcks(strings.ToLower(f.Acks))
-	case "rate":
-		cfg.Rate = f.Rate
+	case "rate", "rate-curve", "topic-weights", "partition-weights", "header-bytes":
+		err = w.applyShape(cfg, key)
 	case "closed-loop":
 		cfg.ClosedLoop = f.ClosedLoop
 	case "arrivals":
@@ -249,6 +269,18 @@ func (w *workloadReader) apply(cfg *Config, key string) (err error) {
 			return cfg.SetClient(key, text)
 		}
 		return w.applyApplication(cfg, key)
+	}
+	return err
+}
+
+// applyShape is the part of apply that handles the settings of Config.SetShape.
+func (w *workloadReader) applyShape(cfg *Config, key string) error {
+	f := &w.file
+	err := cfg.SetShape(key, map[string]string{"rate": f.Rate, "rate-curve": string(f.RateCurve),
+		"topic-weights": string(f.TopicWeights), "partition-weights": string(f.PartitionWeights),
+		"header-bytes": f.HeaderBytes}[key])
+	if err == nil && key == "rate-curve" && len(cfg.Profile.Curve.Times) == 0 {
+		cfg.Profile.Curve.Period = f.Duration
 	}
 	return err
 }
@@ -302,6 +334,8 @@ func (w *workloadReader) applyApplication(cfg *Config, key string) (err error) {
 		cfg.Isolation = strings.ToLower(f.Isolation)
 	case "tombstones":
 		cfg.Tombstones = f.Tombstones
+	case "slo":
+		cfg.Limits = []string{string(f.SLO)}
 	case "client-id":
 		cfg.ClientID = f.ClientID
 	case "values-from", "keys-from", "headers-from":

@@ -62,7 +62,7 @@ seed: 9
 	}
 	for text, part := range map[string]string{ // file content and the expected part of its one-line error
 		"size: 1024\nratee: 5\n":           "w.yaml:2:1: unknown key",
-		"rate: fast\n":                     "w.yaml:1:7: rate",
+		"rate: fast\n":                     "w.yaml:1:1: rate",
 		"burst:\n  period: 1s\n  dutty: 1": "w.yaml:3:3: unknown key",
 		"keys: warm\n":                     "keys",
 		"duration: 5\n":                    "duration",

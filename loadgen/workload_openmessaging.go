@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"math"
 	"math/rand/v2"
 	"os"
@@ -24,9 +25,10 @@ import (
 // Redpanda's fork. The doc tags describe how each key is translated. The meanings come from the classes Workload,
 // WorkloadGenerator, LocalWorker and KeyDistributor.
 type openMessagingFile struct {
-	ProducerRate float64 `yaml:"producerRate" doc:"rate; 10000000 or more means saturate; for the value 0, use dyno maxrate --workload"`
-	Duration     int     `yaml:"testDurationMinutes" doc:"duration"`
-	Warmup       int     `yaml:"warmupDurationMinutes" doc:"warmup; if omitted, 1 minute, or the duration if that is shorter"`
+	ProducerRate float64     `yaml:"producerRate" doc:"rate; 10000000 or more means saturate; for the value 0, use dyno maxrate --workload"`
+	RateList     [][]float64 `yaml:"producerRateList" doc:"rate-curve, with points as [minute, rate] or [hour, minute, rate] since the start"`
+	Duration     int         `yaml:"testDurationMinutes" doc:"duration"`
+	Warmup       int         `yaml:"warmupDurationMinutes" doc:"warmup; if omitted, 1 minute, or the duration if that is shorter"`
 
 	Topics        int `yaml:"topics" doc:"topics"`
 	Partitions    int `yaml:"partitionsPerTopic" doc:"partitions, with --create"`
@@ -34,12 +36,13 @@ type openMessagingFile struct {
 	Subscriptions int `yaml:"subscriptionsPerTopic" doc:"groups"`
 	Consumers     int `yaml:"consumerPerSubscription" doc:"consumers, the members of each group"`
 
-	Size        int     `yaml:"messageSize" doc:"size"`
-	Keys        string  `yaml:"keyDistributor" doc:"NO_KEY, or 10,000 keys of 10 bytes: in turn (KEY_ROUND_ROBIN) or at random (RANDOM_NANO)"`
-	PayloadFile string  `yaml:"payloadFile" doc:"a file that holds the value, or a directory of such files"`
-	Random      bool    `yaml:"useRandomizedPayloads" doc:"if true, values are drawn at random from a pool instead of payloadFile"`
-	RandomBytes float64 `yaml:"randomBytesRatio" doc:"the share of random bytes in each value of the pool; the other bytes are zero"`
-	PoolSize    int     `yaml:"randomizedPayloadPoolSize" doc:"the number of values in the pool"`
+	Size        int               `yaml:"messageSize" doc:"size"`
+	Sizes       map[string]string `yaml:"messageSizeDistribution" doc:"size, as a mix of ranges; KB and MB are powers of 1,024"`
+	Keys        string            `yaml:"keyDistributor" doc:"NO_KEY, or 10,000 keys of 10 bytes: in turn (KEY_ROUND_ROBIN) or at random (RANDOM_NANO)"`
+	PayloadFile string            `yaml:"payloadFile" doc:"a file that holds the value, or a directory of such files"`
+	Random      bool              `yaml:"useRandomizedPayloads" doc:"if true, values are drawn at random from a pool instead of payloadFile"`
+	RandomBytes float64           `yaml:"randomBytesRatio" doc:"the share of random bytes in each value of the pool; the other bytes are zero"`
+	PoolSize    int               `yaml:"randomizedPayloadPoolSize" doc:"the number of values in the pool"`
 
 	BacklogGB  float64 `yaml:"consumerBacklogSizeGB" doc:"backlog, in GiB"`
 	DrainRatio float64 `yaml:"backlogDrainRatio" doc:"backlog-drain"`
@@ -120,6 +123,9 @@ func (w *workloadReader) translated(key, original string) bool {
 func (w *workloadReader) translatePace(o *openMessagingFile, cfg *Config) error {
 	f := &w.file
 	switch {
+	case len(o.RateList) > 0:
+		w.translated("rate-curve", "producerRateList")
+		f.RateCurve = o.rateCurve()
 	case w.overridden("rate"):
 	case o.ProducerRate >= saturatingRate:
 		f.Saturate = w.translated("saturate", "producerRate")
@@ -128,7 +134,7 @@ func (w *workloadReader) translatePace(o *openMessagingFile, cfg *Config) error 
 		return w.doc.Errorf("producerRate", "producerRate: 0 requests a search for the maximum rate: use dyno "+
 			"maxrate --workload, or give --rate or --saturate")
 	default:
-		f.Rate = o.ProducerRate
+		f.Rate = fmt.Sprint(o.ProducerRate)
 	}
 	w.translated("duration", "testDurationMinutes")
 	f.Duration, f.Warmup = time.Duration(o.Duration)*time.Minute, time.Duration(o.Warmup)*time.Minute
@@ -146,6 +152,39 @@ func (w *workloadReader) translatePace(o *openMessagingFile, cfg *Config) error 
 		f.BacklogDrain = cmp.Or(o.DrainRatio, math.SmallestNonzeroFloat32)
 	}
 	return nil
+}
+
+// rateCurve returns producerRateList in the text form of a curve. A malformed point stays malformed.
+func (o *openMessagingFile) rateCurve() textfile.Inline {
+	var points []string
+	for _, p := range o.RateList {
+		switch len(p) {
+		case 2:
+			points = append(points, fmt.Sprintf("%fm=%f", p[0], p[1]))
+		case 3:
+			points = append(points, fmt.Sprintf("%fm=%f", 60*p[0]+p[1], p[2]))
+		default:
+			points = append(points, fmt.Sprint(p, "="))
+		}
+	}
+	return textfile.Inline(strings.Join(points, ","))
+}
+
+// translateSizes translates messageSizeDistribution, whose values are always generated.
+func (w *workloadReader) translateSizes(o *openMessagingFile) {
+	var ranges []string
+	binary := strings.NewReplacer("KB", "KiB", "MB", "MiB")
+	for _, sizes := range slices.Sorted(maps.Keys(o.Sizes)) {
+		ranges = append(ranges, binary.Replace(strings.ToUpper(sizes))+"="+o.Sizes[sizes])
+	}
+	w.translated("size", "messageSizeDistribution")
+	w.file.Size = textfile.Inline(strings.Join(ranges, ","))
+	if o.Random && w.translated("compressibility", "randomBytesRatio") {
+		w.file.Compressibility = 1 - o.RandomBytes
+	}
+	if o.PayloadFile != "" {
+		w.note("payloadFile is ignored, because messageSizeDistribution selects generated values")
+	}
 }
 
 // translateClients translates the topics, the producers and the consumers. OpenMessaging counts clients per topic.
@@ -215,10 +254,13 @@ func randomPrefix(rng *rand.ChaCha8, size int, share float64) []byte {
 // translateValues generates the pool of values or reads the payload file. If a flag selects generated values, the
 // file's size and share of random bytes apply to the generated values instead.
 func (w *workloadReader) translateValues(o *openMessagingFile, cfg *Config, rng *rand.ChaCha8) (err error) {
-	if !w.translated("size", "messageSize") {
+	if len(o.Sizes) > 0 {
+		w.translateSizes(o)
+		return nil
+	} else if !w.translated("size", "messageSize") {
 		o.Size = 1024
 	}
-	w.file.Size = strconv.Itoa(o.Size)
+	w.file.Size = textfile.Inline(strconv.Itoa(o.Size))
 	var values [][]byte
 	switch {
 	case o.Size < 1 || o.Size > recordBytesMax:
@@ -240,7 +282,7 @@ func (w *workloadReader) translateValues(o *openMessagingFile, cfg *Config, rng 
 	if s := cfg.Workload.ownSamples(); o.Size >= proof.HeaderBytes {
 		s.Bodies = values
 	} else {
-		s.Values, w.file.Size = values, strconv.Itoa(proof.HeaderBytes) // Values replace the size, which must be valid
+		s.Values = values
 		w.note("messageSize: %d is too small for the verification data, which is sent in a record header", o.Size)
 	}
 	return nil

@@ -33,6 +33,8 @@ backlogDrainRatio: 0.9
 testDurationMinutes: 10
 warmupDurationMinutes: 2
 sampleRateMillis: 1000
+producerRateList: []
+messageSizeDistribution: {}
 existingTopicList: []
 existingProduceTopicList: []
 existingConsumeTopicList: []
@@ -106,7 +108,7 @@ func TestOpenMessagingSettings(t *testing.T) {
 			}, ""},
 		{rate + "messageSize: 8\nuseRandomizedPayloads: true\n", "", Config{},
 			func(c *Config) bool {
-				return len(c.Workload.Samples.Values[0]) == 8 && c.Workload.Size.Fixed >= 40
+				return len(c.Workload.Samples.Values[0]) == 8
 			}, "record header"},
 		{rate + "existingTopicList: [a, b]\ntopics: 0\nproducersPerTopic: 2\n", "topic", Config{Topic: "a,b"},
 			func(c *Config) bool { return c.Producers == 4 && c.Topics == 0 }, "2 topics"},
@@ -177,5 +179,15 @@ func TestOpenMessagingPayloadFile(t *testing.T) {
 	t.Chdir(writeFiles(t, map[string]string{"payload/one": text}))
 	if got, err := bodies("one"); got != "["+text+"] []" {
 		t.Errorf("the working directory does not come first: %q, %v", got, err)
+	}
+}
+
+func TestOpenMessagingShapes(t *testing.T) {
+	var cfg Config
+	err := apply(t, "messageSizeDistribution: {16KB-32KB: 3, 0-256: 1}\nproducerRate: 5\n"+
+		"producerRateList: [[0, 100], [1, 0, 300]]\n", &cfg)
+	if err != nil || cfg.Workload.Size.String() != "0-256=0.25, 16384-32768=0.75" || cfg.Rate != 200 ||
+		cfg.Profile.Curve.Length() != time.Hour {
+		t.Errorf("%v, %+v", err, cfg)
 	}
 }

@@ -109,13 +109,13 @@ type recordSizes struct {
 }
 
 func (w *Workload) recordSizes() recordSizes {
-	r := recordSizes{least: max(w.Size.Fixed, proof.HeaderBytes), most: w.Size.max(), buffer: w.Size.mean()}
+	r := recordSizes{least: w.Size.least(), most: w.Size.max(), buffer: usedBytes(w.Size.mean())}
 	s := w.Samples
 	if list := s.values(); len(list) > 0 {
 		e := measure(list, sliceLen)
 		r = recordSizes{least: e.least, most: e.most, buffer: max(e.total/len(list), s.bufferBytes())}
 	}
-	r.batch = r.most + batchRoom
+	r.batch = r.most + batchRoom + w.HeaderBytes
 	if s != nil {
 		r.batch += measure(s.Keys, sliceLen).most + measure(s.Headers, headerBytes).most
 	}
@@ -131,8 +131,12 @@ type contents struct {
 	murmur2   kgo.TopicPartitioner
 }
 
-// newContents returns nil if s is nil.
-func newContents(s *Samples) *contents {
+// newContents returns nil if the workload has neither samples nor record headers.
+func newContents(w Workload) *contents {
+	if w.HeaderBytes > 0 {
+		w.ownSamples().Headers = w.paddings()
+	}
+	s := w.Samples
 	if s == nil {
 		return nil
 	}
@@ -154,12 +158,15 @@ func newContents(s *Samples) *contents {
 func (p *producer) setContents(s *slot) (header []byte, crc uint32) {
 	c := p.load.contents
 	if len(p.slots) == 1 && !p.draws.sizes.fixed() && (c == nil || len(c.values) == 0) {
-		s.size = p.draws.size()
-		s.body = proof.BodyCRC(s.value[:s.size])
+		s.setSize(p.draws.size())
 	}
 	s.rec.Value, crc = s.value[:s.size], s.body
 	if c != nil {
 		crc = c.apply(s, p.sample(), crc)
+	}
+	if s.size < proof.HeaderBytes {
+		s.rec.Value = s.value[proof.HeaderBytes:][:s.size]
+		s.addCopy(s.value)
 	}
 	if p.draws.key != nil || c != nil && len(c.Keys) > 0 {
 		p.setKey(s)
@@ -204,15 +211,23 @@ func (p *producer) setKey(s *slot) {
 	if p.draws.key != nil {
 		id = p.draws.key()
 	}
-	from, to := p.load.layout.Range(p.firstTopic + p.turn%p.topics)
+	topic := p.firstTopic + p.turn%p.topics
+	if p.load.router != nil {
+		topic = p.load.layout.TopicOf(p.first + p.pickPartition())
+	}
+	from, to := p.load.layout.Range(topic)
 	if c == nil || len(c.Keys) == 0 {
 		s.rec.Key = s.key[:]
 		putKey(s.rec.Key, int32(id))
-		s.part = from - p.first + keyPartition(int32(id), int(to-from))
+		s.part = from - p.first + p.load.partitionOfKey(topic, id)
 		return
 	}
 	if s.rec.Key = c.Keys[id%len(c.Keys)]; s.rec.Key == nil {
 		s.rec.Key = []byte{}
 	}
-	s.part = from - p.first + int32(c.murmur2.Partition(&s.rec, int(to-from)))
+	partition, weighted := p.load.router.OfKey(topic, id%len(c.Keys))
+	if !weighted {
+		partition = int32(c.murmur2.Partition(&s.rec, int(to-from)))
+	}
+	s.part = from - p.first + partition
 }

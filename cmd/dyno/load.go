@@ -111,8 +111,10 @@ func addLoadFlags(cmd *cobra.Command, cfg *loadgen.Config, fl *loadFlags) {
 	f.IntVar(&cfg.Partitions, "partitions", 8, "with --create: number of partitions of each topic")
 	f.IntVar(&cfg.RF, "rf", 1, "with --create: replication factor")
 	f.StringVar(&fl.acks, "acks", "all", "required acknowledgements: all (idempotent), 1 or 0")
-	f.StringVar(&fl.size, "size", "1024", "size of a record value in bytes, or lognormal:MEAN[:SIGMA[:MAX]]")
-	f.Float64Var(&cfg.Rate, "rate", 0, "open loop: records per second over all producers")
+	f.StringVar(&fl.size, "size", "1024",
+		"size of a value such as 1KB, a mix such as 100=9,1KB-64KB=1, or lognormal:MEAN[:SIGMA[:MAX]]")
+	f.String("rate", "", rateHelp)
+	addShapeFlags(cmd)
 	f.IntVar(&cfg.ClosedLoop, "closed-loop", 0,
 		"closed loop: number of clients, each with a connection and one record in flight")
 	f.BoolVar(&fl.saturate, "saturate", false,
@@ -173,7 +175,7 @@ func (fl *loadFlags) apply(cmd *cobra.Command, cfg *loadgen.Config) (err error) 
 	if err := cmp.Or(applyClientFlags(cmd, cfg), fl.pipeline.apply(&cfg.Pipeline)); err != nil {
 		return err
 	}
-	if err := noZeros(cmd, "rate", "closed-loop", "records", "duration", "producers",
+	if err := noZeros(cmd, "closed-loop", "records", "duration", "producers",
 		"inflight", "steady-for", "topics", "backlog-drain", "commit-every"); err != nil {
 		return err
 	}
@@ -186,7 +188,7 @@ func (fl *loadFlags) apply(cmd *cobra.Command, cfg *loadgen.Config) (err error) 
 	if fl.read {
 		return fl.checkRead(cmd)
 	}
-	paced := cfg.Rate != 0 || cfg.ClosedLoop != 0
+	paced := cmd.Flags().Changed("rate") || cmd.Flags().Changed("rate-curve") || cfg.ClosedLoop != 0
 	if cmd.Flags().Changed("saturate") && fl.saturate == paced {
 		return usageError("want one of --rate, --closed-loop and --saturate")
 	}
@@ -198,15 +200,10 @@ func (fl *loadFlags) apply(cmd *cobra.Command, cfg *loadgen.Config) (err error) 
 	if err := fl.application.apply(cmd, cfg); err != nil {
 		return err
 	}
-	if fl.workload == "" {
-		if cmd.Flags().Changed("workload") && !paced && !fl.saturate {
-			return usageError("--workload is empty: name a file, or give --rate, --closed-loop or --saturate")
-		}
-		return nil
+	if fl.workload == "" && cmd.Flags().Changed("workload") && !paced && !fl.saturate {
+		return usageError("--workload is empty: name a file, or give --rate, --closed-loop or --saturate")
 	}
-	notes, err := loadgen.ReadWorkload(fl.workload, cfg, cmd.Flags().Changed)
-	printWorkloadNotes(cmd, fl.workload, notes)
-	return err
+	return readShapes(cmd, fl.workload, cfg, cmd.Flags().Changed)
 }
 
 func printWorkloadNotes(cmd *cobra.Command, path string, notes []string) {

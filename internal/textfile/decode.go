@@ -47,6 +47,10 @@ func (d *Document) set(dst reflect.Value, e entry, root reflect.Type, path strin
 	}
 	switch _, reads := dst.Addr().Interface().(encoding.TextUnmarshaler); {
 	case reads || dst.Type() == durationType:
+	case dst.Type() == reflect.TypeFor[Inline]():
+		text, err := d.inline(e, 0)
+		dst.SetString(text)
+		return err
 	case dst.Kind() == reflect.Struct:
 		if _, ok := e.value.(ast.MapNode); !ok {
 			return d.fail(e.value, "%s: want nested keys: %s", e.name, strings.Join(childKeys(root, path+"."), ", "))
@@ -81,6 +85,39 @@ func (d *Document) set(dst reflect.Value, e entry, root reflect.Type, path strin
 		return d.fail(e.value, "%s: %w", e.name, err)
 	}
 	return nil
+}
+
+// Inline is a value in the form in which a flag would take it. The file may also give a list, nested keys, or a list
+// of lists. They are decoded as "a,b", as "a=1,b=2" and as "a,b;c,d".
+type Inline string
+
+func (d *Document) inline(e entry, depth int) (string, error) {
+	if text, ok := textOf(e.value); ok {
+		return text, nil
+	}
+	children, separator := d.children(e.value), ","
+	_, keyed := e.value.(ast.MapNode)
+	if keyed {
+		if _, err := d.entriesOf(e.value, 0); err != nil {
+			return "", err
+		}
+	}
+	if len(children) == 0 || depth == 2 {
+		return "", d.fail(e.value, "%s: want a value, a list of values, or keys with values", e.name)
+	}
+	var texts []string
+	for _, child := range children {
+		text, err := d.inline(entry{e.name, child.key, child.value}, depth+1)
+		if err != nil {
+			return "", err
+		} else if keyed {
+			text = child.name + "=" + text
+		} else if child.value.Type() == ast.SequenceType {
+			separator = ";"
+		}
+		texts = append(texts, text)
+	}
+	return strings.Join(texts, separator), nil
 }
 
 // decodeStringMap decodes a map of strings. It normalises numbers and booleans because the values are Kafka configs,
