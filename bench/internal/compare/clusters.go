@@ -54,7 +54,7 @@ func runClusters(ctx context.Context, opt lab.Options, cfg *Comparison) (_ *conc
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, s.lab.Close()) }()
-	runs.sequence = sequence{lab: s.lab, measure: runs.measure}
+	runs.sequence = sequence{lab: s.lab, load: runs.load, measure: runs.measure}
 	config := s.described()
 	config["unique"] = rand.Text() // prevents resuming
 	led, err := s.openLedger(opt.Results, "", config, cfg.Seed)

@@ -64,7 +64,7 @@ func runProject(ctx context.Context, opt lab.Options, cfg *Comparison) (_ *concl
 		return s.identical("base and head are the same commit")
 	}
 	fmt.Fprintf(opt.Err, "not counting the builds and the start of the nodes, %s\n", cfg.loadDuration(0))
-	p.sequence = sequence{lab: s.lab, measure: p.measure}
+	p.sequence = sequence{lab: s.lab, load: load, measure: p.measure}
 	for i, commit := range []build.Commit{base, head} {
 		if err := p.build(ctx, repo, sides[i], commit); err != nil {
 			return nil, err

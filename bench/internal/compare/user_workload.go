@@ -81,7 +81,8 @@ func (c *Comparison) loadDuration(pause time.Duration) string {
 
 // sequence is a paired.Environment that performs one run after another, and has nothing to link between blocks.
 type sequence struct {
-	lab *lab.Lab
+	lab  *lab.Lab
+	load *anybroker.Load
 	// measure performs one run. The side is the side to measure, which is the base in every run of an A/A block.
 	measure func(ctx context.Context, t paired.Turn, side paired.Side) (paired.Outcome, error)
 
@@ -106,6 +107,9 @@ func (s *sequence) Run(ctx context.Context, turns []paired.Turn) iter.Seq2[paire
 		for _, t := range turns {
 			r, side, began := s.lab.Progress, t.Side, time.Now()
 			r.Done, r.Total = benchmark.RunsPerBlock*t.Done+t.Place-1, benchmark.RunsPerBlock*t.Of
+			if s.load.Sequential { // The rule asks for one block at a time, so the time left is unknown.
+				r.Total = 0
+			}
 			if t.Place == 1 {
 				r.Say(t.Slot.String(), "measure", "")
 			}

@@ -20,7 +20,7 @@ type progress struct {
 	terminal bool
 	plain    bool
 	started  time.Time
-	Total    int           // total number of steps
+	Total    int           // total number of steps, or 0 if it is unknown
 	Done     int           // finished steps
 	timed    int           // finished steps that were not restored from an earlier invocation
 	spent    time.Duration // total duration of the steps counted in the field timed
@@ -115,7 +115,7 @@ func (r *progress) Skip() { r.Done++ }
 
 // left estimates the remaining time from the mean duration of the finished steps.
 func (r *progress) left() time.Duration {
-	if r.timed == 0 {
+	if r.timed == 0 || r.Total < r.Done {
 		return 0
 	}
 	return r.spent / time.Duration(r.timed) * time.Duration(r.Total-r.Done)
