@@ -68,13 +68,15 @@ type Load struct {
 	Deciding []gate.Metric
 	// Sequential selects the thresholds and the validity of runs for gate.SequentialRule. Set it before Prepare.
 	Sequential bool
+	// Notes says which settings of the workload the runs do not apply, for the result. Prepare sets it.
+	Notes []string
 
 	mu      sync.Mutex
 	fastest map[string]time.Duration // by the first broker of a cluster; see longestWait
 }
 
 // Prepare sets the length of a run, validates the workload, and selects the metrics that decide the verdict. It writes
-// a note if it overrides the workload's own duration. Error: ErrUsage.
+// a note about each setting of the workload that it overrides. Error: ErrUsage.
 func (l *Load) Prepare(warmup, window time.Duration, notes io.Writer) error {
 	c := &l.Config
 	if c.Duration != 0 || c.Records != 0 || c.Warmup != 0 || c.UntilSteady {
@@ -83,7 +85,10 @@ func (l *Load) Prepare(warmup, window time.Duration, notes io.Writer) error {
 				"and is measured for %v (--window)\n", warmup, window)
 	}
 	c.Warmup, c.Duration, c.Records, c.UntilSteady, c.SteadyFor = warmup, window, 0, false, 0
-	c.Create, c.Delete, c.VerifyLive, c.ProbeDuration = false, false, true, -1
+	l.dropIgnored(notes)
+	c.Create, c.Delete, c.ProbeDuration = false, false, -1
+	// The last value of a key is known only after the load.
+	c.Verify, c.VerifyLive = true, !strings.Contains(c.TopicConfigs["cleanup.policy"], "compact")
 	c.Partitions, c.ConnectTimeout, c.DrainTimeout = cmp.Or(c.Partitions, 8), requestTimeout, drainTimeout
 	if l.Lane == LaneBroker { // the nodes are local, and each crash of a node would cost several timeouts
 		c.DrainTimeout /= 3
@@ -103,6 +108,36 @@ func (l *Load) Prepare(warmup, window time.Duration, notes io.Writer) error {
 		return fmt.Errorf("%w: a fixed rate at acks 0 measures nothing: add consumers, or saturate", process.ErrUsage)
 	}
 	return Validate(*c)
+}
+
+// dropIgnored removes the settings that a comparison cannot apply, and writes a note about each.
+func (l *Load) dropIgnored(notes io.Writer) {
+	c, known := &l.Config, len(l.Notes)
+	// A short run would squeeze the steps of a curve into its window, or see only the first of its points.
+	if peak := DropCurve(c); peak > 0 && c.Rate > 0 {
+		l.Notes = append(l.Notes, fmt.Sprintf("the rate curve is ignored, because the runs are short: they use its "+
+			"mean of %.0f records/s; for its peak, give --rate %.0f", c.Rate, peak*c.Rate))
+	} else if peak > 0 {
+		l.Notes = append(l.Notes, "the rate curve is ignored, because the load has no rate")
+	}
+	if len(c.Limits) > 0 {
+		c.Limits = nil
+		l.Notes = append(l.Notes, "the key slo is ignored, because the verdict compares the two sides with each other")
+	}
+	for _, note := range l.Notes[known:] {
+		fmt.Fprintln(notes, "note:", note)
+	}
+}
+
+// DropCurve removes the rate curve of a workload, which leaves an even load at the curve's mean. It returns the ratio
+// of the curve's peak to its mean, or 0 if there is no curve.
+func DropCurve(c *loadgen.Config) (peak float64) {
+	curve := c.Profile.Curve
+	if curve == nil {
+		return 0
+	}
+	c.Profile.Curve = nil
+	return slices.Max(curve.Rates) / curve.Mean()
 }
 
 // ShortRun returns the shortest warm-up and window that suit the workload. A window holds at least 100 records if that

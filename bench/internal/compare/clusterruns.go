@@ -186,6 +186,7 @@ func (c *clusterRuns) runSwitch(ctx context.Context, side paired.Side) error {
 // settling returns the load that brings a cluster to its steady state. It also measures the generator's capacity.
 func settling(cfg loadgen.Config, limit time.Duration) loadgen.Config {
 	cfg.UntilSteady, cfg.Duration, cfg.Warmup, cfg.ProbeDuration = true, limit, 0, 0
+	cfg.Verify = cfg.VerifyLive // reading a compacted topic back after minutes of load would take minutes more
 	return cfg
 }
 

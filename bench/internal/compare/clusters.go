@@ -54,6 +54,9 @@ func runClusters(ctx context.Context, opt lab.Options, cfg *Comparison) (_ *conc
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, s.lab.Close()) }()
+	for _, note := range runs.load.Notes {
+		s.lab.CautionLast(note)
+	}
 	runs.sequence = sequence{lab: s.lab, load: runs.load, measure: runs.measure}
 	config := s.described()
 	config["unique"] = rand.Text() // prevents resuming

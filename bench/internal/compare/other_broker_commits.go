@@ -60,6 +60,9 @@ func runProject(ctx context.Context, opt lab.Options, cfg *Comparison) (_ *concl
 	}
 	defer func() { err = errors.Join(err, s.lab.Close()) }()
 	s.announceSnapshots()
+	for _, note := range load.Notes {
+		s.lab.CautionLast(note)
+	}
 	if base.Hash == head.Hash && !cfg.Anyway {
 		return s.identical("base and head are the same commit")
 	}

@@ -2,6 +2,7 @@ package compare
 
 import (
 	"context"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"dyno/bench/internal/anybroker"
 	"dyno/bench/internal/lab"
 	"dyno/bench/paired"
+	"dyno/loadgen"
 )
 
 // allocate makes a field of an unexported type point to a zero value.
@@ -29,6 +31,35 @@ func TestOnlyAFixedNumberOfBlocksHasATimeLeft(t *testing.T) {
 		}
 		if out.Len() == 0 || strings.Contains(out.String(), "left_s") == sequential {
 			t.Errorf("sequential %v: %s", sequential, &out)
+		}
+	}
+}
+
+// Both the runs and the settling load accept a curve and a compacted topic, and keep the other settings.
+func TestComparisonAcceptsALearntWorkload(t *testing.T) {
+	path := t.TempDir() + "/w.yaml"
+	if err := os.WriteFile(path, []byte(`{rate: 300, rate-curve: [1, 4, 1], slo: [p99=1ms], keys: "uniform:100",
+  tombstones: 0.1, transactions: true, topic-weights: [3, 1], topic-config: {cleanup.policy: compact}}`),
+		0o600); err != nil {
+		t.Fatal(err)
+	}
+	req := &Clusters{A: anybroker.Endpoint{Brokers: []string{"a:1"}}, Switch: "true",
+		Load: loadgen.Config{Create: true}}
+	if _, err := loadgen.ReadWorkload(path, &req.Load, nil); err != nil {
+		t.Fatal(err)
+	}
+	var notes strings.Builder
+	runs, err := newClusterRuns(&lab.Options{Err: &notes}, &Comparison{Request: Request{Clusters: req}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if c := runs.load.Config; c.Profile.Curve != nil || c.Rate != 300 || !c.Verify || !c.Transactions ||
+		c.Tombstones == 0 || c.Topics != 2 || c.TopicConfigs["cleanup.policy"] != "compact" {
+		t.Errorf("%+v", c)
+	}
+	for _, want := range []string{"mean of 300 records/s; for its peak, give --rate 600", "slo is ignored"} {
+		if !strings.Contains(notes.String(), want) {
+			t.Errorf("the notes lack %q:\n%s", want, &notes)
 		}
 	}
 }
