@@ -52,7 +52,7 @@ const compareExamples = `  dyno compare --base main                       # the 
   dyno compare --base v1.2 --head v1.3 --blocks 24
   dyno compare --base main --workload shop.yaml  # under your own load
   sudo dyno compare --base main --disk cloud     # each broker on a disk with 125MB/s,3000iops,2ms
-  dyno compare --a old:9092 --b new:9092 --workload shop.yaml
+  dyno compare --a old:9092 --b new:9092 --workload shop.yaml --rate 3x
   dyno compare --a-config old.properties --b-config new.properties --saturate
   dyno compare --a host:9092 --switch ./set-flush.sh --rate 20000
   dyno compare --a old:9092 --b new:9092 --rate 5000 --settle 30s`
@@ -82,9 +82,13 @@ func newCompareCommand() *cobra.Command {
 			given := cmd.Flags().Changed
 			if given("base") {
 				fl.cfg.Workload = clusters.workload
+				if given("rate") {
+					fl.cfg.Rate = cmp.Or(cmd.Flag("rate").Value.String(), "0")
+				}
 			}
 			if slices.ContainsFunc(clusterPairNames, func(name string) bool {
-				return given(name) && (name != "workload" || fl.cfg.Workload == "")
+				return given(name) && (name != "workload" || fl.cfg.Workload == "") &&
+					(name != "rate" || fl.cfg.Rate == "")
 			}) {
 				fl.cfg.Clusters, err = &clusters.cfg, clusters.apply(cmd)
 			} else {

@@ -38,7 +38,8 @@ func (fl *clusterPairFlags) add(cmd *cobra.Command) {
 	f.StringVar(&c.Switch, "switch", "",
 		"instead of --b: shell command that changes a setting of cluster A; dyno appends the word a or b")
 	f.StringVar(&fl.workload, "workload", "", "YAML file with the workload, as for dyno load; also with --base")
-	f.Float64Var(&c.Load.Rate, "rate", 0, "clusters: records per second; latency then decides the verdict")
+	f.Var(&unitFlag{"0", "float64"}, "rate",
+		"`rate` such as 10k, 5MB/s, or 3x the workload's rate; latency then decides the verdict; also with --base")
 	f.BoolVar(&fl.saturate, "saturate", false,
 		"clusters: send as fast as each cluster accepts; throughput then decides the verdict")
 	f.StringVar(&c.Load.Topic, "topic", "", "clusters: name of the topic to create (default dyno-compare-RANDOM)")
@@ -71,14 +72,15 @@ func (fl *clusterPairFlags) apply(cmd *cobra.Command) error {
 	case fl.workload == "" && !given("rate") && !fl.saturate:
 		return usageError("the clusters may be live, so say how hard to load them: give --rate, --saturate, " +
 			"or a --workload with a rate")
-	case fl.workload == "":
-		return nil
 	}
 	c.Load.Create = true // the workload's partitions and topic configs apply only to new topics
-	notes, err := loadgen.ReadWorkload(fl.workload, &c.Load, func(flag string) bool {
+	err := readShapes(cmd, fl.workload, &c.Load, func(flag string) bool {
 		return flag == "saturate" && fl.saturate || (flag == "rate" || flag == "partitions") && given(flag)
 	})
-	printWorkloadNotes(cmd, fl.workload, notes)
+	if own := (loadgen.Config{}); err == nil && fl.saturate && fl.workload != "" &&
+		loadgen.ApplyWorkloadFile(fl.workload, &own, nil) == nil && own.Profile.Curve != nil {
+		printWorkloadNotes(cmd, fl.workload, []string{"the rate curve is ignored, because --saturate sets the pace"})
+	}
 	return err
 }
 
@@ -90,6 +92,9 @@ func repeatCommand(cmd *cobra.Command) string {
 	line := cmd.CommandPath()
 	cmd.Flags().Visit(func(f *pflag.Flag) {
 		value := filepath.Base(strings.Trim(f.Value.String(), "[]"))
+		if f.Name == "rate" { // 5MB/s is not a path, and 5MB means the same rate
+			value = strings.TrimSuffix(f.Value.String(), "/s")
+		}
 		if f.Name == "switch" || !plainWord.MatchString(value) {
 			value = strings.ToUpper(f.Name)
 		}

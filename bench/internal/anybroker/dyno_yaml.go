@@ -65,9 +65,10 @@ func FindProject(ctx context.Context, dir string) (string, error) {
 var dynoProject []byte
 
 // ReadProject reads a project file, or takes dynoProject if the path is empty. It reads the given workload, or else the
-// workload of the project. It writes a note about each setting of the workload that has no effect. The caller must call
-// the Prepare method of the load. Error: ErrUsage.
-func ReadProject(path, workload string, notes io.Writer) (p *Project, load *Load, err error) {
+// workload of the project. A rate such as 10k or 3x, if given, replaces the workload's pace. It writes a note about
+// each setting of the workload that has no effect. The caller must call the Prepare method of the load.
+// Error: ErrUsage.
+func ReadProject(path, workload, rate string, notes io.Writer) (p *Project, load *Load, err error) {
 	raw := dynoProject
 	if path != "" {
 		raw, err = os.ReadFile(path)
@@ -84,7 +85,7 @@ func ReadProject(path, workload string, notes io.Writer) (p *Project, load *Load
 		workload = filepath.Join(filepath.Dir(path), workload)
 	}
 	load = &Load{Lane: LaneBroker, Config: loadgen.Config{Create: true, RF: p.RF}}
-	ignored, err := loadgen.ReadWorkload(workload, &load.Config, nil)
+	ignored, err := readWorkload(workload, rate, &load.Config)
 	if err != nil {
 		return nil, nil, asUsage(err)
 	}
@@ -95,7 +96,26 @@ func ReadProject(path, workload string, notes io.Writer) (p *Project, load *Load
 	// A result holds only a hash of the files, because commands can contain paths and secrets.
 	load.Facts = map[string]any{"nodes": p.Nodes, "workload": filepath.Base(workload),
 		"files_sha256": fmt.Sprintf("%.8x", sha256.Sum256(fmt.Appendf(text, "%#v", *p)))}
+	if rate != "" {
+		load.Facts["rate_flag"] = load.Config.Rate
+	}
 	return p, load, err
+}
+
+// readWorkload reads a workload file into cfg, and then applies the rate unless it is empty.
+func readWorkload(path, rate string, cfg *loadgen.Config) (notes []string, err error) {
+	replaces := rate != "" && !strings.HasSuffix(strings.ToLower(rate), "x") // a multiple needs the file's rate
+	if replaces {
+		cfg.Rate = 1 // The file is checked against the kind of pace. The value may depend on the file's sizes.
+	}
+	notes, err = loadgen.ReadWorkload(path, cfg, func(flag string) bool { return flag == "rate" && replaces })
+	if err != nil || rate == "" {
+		return notes, err
+	}
+	if err = cfg.SetShape("rate", rate); err == nil && cfg.Rate == 0 {
+		err = fmt.Errorf("%w: --rate %s: want more than 0", process.ErrUsage, rate)
+	}
+	return notes, err
 }
 
 func parseProject(path string, raw []byte) (*Project, error) {

@@ -60,6 +60,8 @@ type Request struct {
 	// Workload, if set, is the path of a workload file that replaces the load of the project or of dyno's benchmark.
 	// The restrictions of Project apply.
 	Workload string
+	// Rate, if set, replaces the pace of the workload of a Project or a Workload. Examples are 10k, 5MB/s and 3x.
+	Rate string
 	// Clusters, if set, selects a comparison of clusters. Base, Head and Project must then be empty. In a long run,
 	// Warmup defaults to 1 s and Window to 5 s. Even a cancelled comparison deletes its topics and writes the finished
 	// runs as a result. If a cluster throttles the load or loses a broker, the verdict is UNMEASURABLE.
@@ -261,6 +263,9 @@ func Run(ctx context.Context, opt lab.Options, cfg Comparison) (_ *conclusion.Ve
 	cfg.setOutputs(opt)
 	if cfg.Project != "" || cfg.Workload != "" {
 		return runProject(ctx, opt, &cfg)
+	}
+	if cfg.Rate != "" {
+		return nil, fmt.Errorf("%w: with --base, --rate sets the rate of a workload: add --workload", process.ErrUsage)
 	}
 	if err := cfg.prepare(); err != nil {
 		return nil, err

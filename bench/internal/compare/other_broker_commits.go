@@ -36,7 +36,7 @@ const projectDiskMin = 1 << 30
 
 // runProject is the part of Run that compares two commits of the broker that cfg.Project describes.
 func runProject(ctx context.Context, opt lab.Options, cfg *Comparison) (_ *conclusion.Verdict, err error) {
-	project, load, err := anybroker.ReadProject(cfg.Project, cfg.Workload, opt.Err)
+	project, load, err := anybroker.ReadProject(cfg.Project, cfg.Workload, cfg.Rate, opt.Err)
 	if err != nil {
 		return nil, err
 	}

@@ -161,12 +161,13 @@ func TestProjectFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	starter := readText(t, path)
-	want, _, _ := anybroker.ReadProject(path, "", nil)
+	want, _, _ := anybroker.ReadProject(path, "", "", nil)
 	utf16 := "\xff\xfe" + strings.Join(strings.Split(starter, ""), "\x00") + "\x00"
 	for _, text := range []string{starter, strings.ReplaceAll(starter, "\n", "\r\n"), "\ufeff" + starter, utf16,
 		strings.ReplaceAll(starter, "\n", "\r")} {
 		r.Write("dyno.yaml", text)
-		if p, load, err := anybroker.ReadProject(path, "", nil); err != nil || *p != *want || load.Config.Rate != 7 {
+		if p, load, err := anybroker.ReadProject(path, "", "", nil); err != nil || *p != *want ||
+			load.Config.Rate != 7 {
 			t.Errorf("%.20q: %+v, %v", text, p, err)
 		}
 	}
@@ -176,7 +177,7 @@ func TestProjectFiles(t *testing.T) {
 		"start: caf\xe9": "UTF-8", "start: x\nworkload: w\nnodes: 3\nready: x": "rf is missing",
 	} {
 		r.Write("dyno.yaml", text)
-		if _, _, err := anybroker.ReadProject(path, "", nil); !errors.Is(err, process.ErrUsage) ||
+		if _, _, err := anybroker.ReadProject(path, "", "", nil); !errors.Is(err, process.ErrUsage) ||
 			!strings.Contains(err.Error(), says) {
 			t.Errorf("%q: %v", text, err)
 		}

@@ -63,3 +63,22 @@ func TestComparisonAcceptsALearntWorkload(t *testing.T) {
 		}
 	}
 }
+
+func TestRateReplacesThePaceOfAProject(t *testing.T) {
+	path := t.TempDir() + "/w.yaml"
+	for _, c := range []struct {
+		file, rate string
+		want       float64 // 0 for an error
+	}{
+		{"rate: 7", "3x", 21}, {"saturate: true", "10k", 10_000}, {"{size: {100: 1, 300: 1}}", "1MB/s", 5000},
+		{"saturate: true", "3x", 0}, {"rate: 7", "0x", 0},
+	} {
+		if err := os.WriteFile(path, []byte(c.file), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		_, load, err := anybroker.ReadProject("", path, c.rate, nil)
+		if (err != nil) != (c.want == 0) || err == nil && load.Config.Rate != c.want {
+			t.Errorf("%+v: %v, %+v", c, err, load)
+		}
+	}
+}

@@ -151,7 +151,8 @@ func repeatComparison(run *record.Run) (lines []string) {
 	if run.Config["start_warmup_s"] != nil {
 		warmup = "warmup=start_warmup_s"
 	}
-	line += flags(run.Config, "workload=workload_flag", "mutant", "window=window_s", warmup, conclusion.ConfigDisk)
+	line += flags(run.Config, "workload=workload_flag", "rate=rate_flag", "mutant", "window=window_s", warmup,
+		conclusion.ConfigDisk)
 	if c.Settings != "" {
 		lines = append(lines, "cat > settings.yaml <<'END'\n"+strings.TrimRight(c.Settings, "\n")+"\nEND")
 		line += " --config settings.yaml"
