@@ -4,6 +4,7 @@ package main
 
 import (
 	"cmp"
+	"strings"
 
 	"dyno/bench"
 	"dyno/cmd/internal/exitcode"
@@ -77,7 +78,7 @@ func addMaxrateFlags(cmd *cobra.Command, cfg *bench.MaxrateConfig, fl *maxrateFl
 	f := cmd.Flags()
 	f.SortFlags = false
 	f.StringArrayVar(&fl.slo, "slo", nil,
-		"response time limit, such as p99=10ms, for p50, p90, p95, p99, p99.9, p99.99, max and others; repeatable")
+		"latency limits, such as p99=10ms,e2e-p99=50ms, for p50, p90, p95, p99, p99.9, max and others; repeatable")
 	f.StringVar(&fl.bad, "bad", "5%", "share of the trials at one rate that are allowed to miss the SLO")
 	f.StringVar(&fl.width, "width", "3%", "width of the interval, as a share of its upper end")
 	f.StringSliceVar(&cfg.Brokers, "brokers", nil,
@@ -124,12 +125,14 @@ func (fl *maxrateFlags) apply(cmd *cobra.Command, cfg *bench.MaxrateConfig) (err
 			return usageError("--%s applies only to a running cluster: name it with --brokers", name)
 		}
 	}
-	for _, text := range fl.slo {
-		b, err := bench.ParseBound(text)
-		if err != nil {
-			return exitcode.Wrap(exitcode.Usage, err)
+	for _, list := range fl.slo {
+		for text := range strings.SplitSeq(list, ",") {
+			b, err := bench.ParseBound(text)
+			if err != nil {
+				return exitcode.Wrap(exitcode.Usage, err)
+			}
+			cfg.SLO = append(cfg.SLO, b)
 		}
-		cfg.SLO = append(cfg.SLO, b)
 	}
 	if cfg.Search.Bad, err = bench.ParseShare(fl.bad); err != nil {
 		return usageError("--bad: %v", err)

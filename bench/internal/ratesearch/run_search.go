@@ -89,6 +89,8 @@ func (c *Config) validate() error {
 		return bad("acks 0: brokers send no acknowledgements, so response times cannot be measured")
 	case len(c.SLO) == 0:
 		return bad("no SLO: give at least one, such as p99=10ms")
+	case slices.ContainsFunc(c.SLO, Bound.endToEnd) && (c.shape == nil || c.shape.Consumers+c.shape.Groups == 0):
+		return bad("SLO %s: end-to-end latency needs a --workload with consumers or groups", SloText(c.SLO))
 	case c.Trial < SearchTrialMin || c.Confirm < c.Trial:
 		return bad("trial duration %v, confirmation %v: want a trial of at least %v and a confirmation at least "+
 			"as long", c.Trial, c.Confirm, SearchTrialMin)

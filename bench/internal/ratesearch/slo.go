@@ -11,20 +11,41 @@ import (
 	"dyno/loadgen"
 )
 
-// Bound is one condition of an SLO: a quantile of the response time, measured from the scheduled send time, must not
-// exceed AtMost.
+// Bound is one condition of an SLO: a quantile of the response time or of the end-to-end latency, measured from the
+// scheduled send time, must not exceed AtMost.
 type Bound struct {
-	Quantile string // such as p50, p999 or max
+	Quantile string // such as p50, p999 or max; the prefix e2e- selects the end-to-end latency
 	AtMost   time.Duration
 }
 
-// ParseBound parses an SLO condition such as p99=10ms. Error: ErrUsage.
+const endToEndPrefix = "e2e-"
+
+// ParseBound parses an SLO condition such as p99=10ms or e2e-p99=50ms. Error: ErrUsage.
 func ParseBound(text string) (Bound, error) {
-	name, d, err := conclusion.ParseQuantileLimit(text)
+	rest, endToEnd := strings.CutPrefix(strings.ToLower(strings.TrimSpace(text)), endToEndPrefix)
+	name, d, err := conclusion.ParseQuantileLimit(rest)
 	if err != nil {
 		return Bound{}, fmt.Errorf("%w: SLO %q: %w", process.ErrUsage, text, err)
 	}
+	if endToEnd {
+		name = endToEndPrefix + name
+	}
 	return Bound{name, d}, nil
+}
+
+func (b Bound) endToEnd() bool { return strings.HasPrefix(b.Quantile, endToEndPrefix) }
+
+// measured returns the bound's quantile in a load. It returns false if the load did not measure the quantile.
+func (b Bound) measured(res *lab.LoadResult) (time.Duration, bool) {
+	name, endToEnd := strings.CutPrefix(b.Quantile, endToEndPrefix)
+	if !endToEnd {
+		return time.Duration(conclusion.ResponseQuantile(&res.Report, &res.Detail, name)), true
+	} else if res.Report.E2E == nil {
+		return 0, false
+	} else if _, further := loadgen.FurtherQuantiles()[name]; further {
+		return time.Duration(res.Detail.Percentiles["e2e_"+name]), true
+	}
+	return time.Duration(conclusion.Quantile(res.Report.E2E, name)), true
 }
 
 func (b Bound) String() string { return fmt.Sprintf("%s<=%v", b.Quantile, b.AtMost) }
@@ -74,7 +95,9 @@ func judgeRate(slo []Bound, res *lab.LoadResult) (why string, generator bool) {
 			time.Duration(r.E2E.P50).Round(time.Millisecond)), false
 	}
 	for _, b := range slo {
-		if v := time.Duration(conclusion.ResponseQuantile(r, &res.Detail, b.Quantile)); v > b.AtMost {
+		if v, ok := b.measured(res); !ok {
+			return b.Quantile + " was not measured", false
+		} else if v > b.AtMost {
 			return fmt.Sprintf("%s is %v", b.Quantile, v.Round(10*time.Microsecond)), false
 		}
 	}

@@ -57,6 +57,7 @@ func formatRate(rate float64) string {
 const (
 	valueHeld      = "held"      // 1 if the rate met the SLO, otherwise 0
 	valueGenerator = "generator" // 1 if the load generator was the bottleneck
+	valueEndToEnd  = "e2e_p99"   // only if the workload has consumers
 )
 
 var trialUnits = []record.Unit{
@@ -64,6 +65,7 @@ var trialUnits = []record.Unit{
 	{Name: valueGenerator, Unit: "trials"},
 	{Name: "response_p90", Unit: "ns", Better: "lower"},
 	{Name: "response_max", Unit: "ns", Better: "lower"},
+	{Name: valueEndToEnd, Unit: "ns", Better: "lower"},
 }
 
 // Try runs one trial without updating the search plan. A correctness violation is recorded in the trial's outcome. An
@@ -88,6 +90,9 @@ func (s *Trials) Try(ctx context.Context, t maxrate.Trial) (trial, error) {
 	values["offered"] = t.Rate
 	if q := res.Report.Response; q != nil {
 		values["response_p90"], values["response_max"] = float64(q.P90), float64(q.Max)
+	}
+	if q := res.Report.E2E; q != nil {
+		values[valueEndToEnd] = float64(q.P99)
 	}
 	switch v := res.Detail.Verification; {
 	case res.Violation != "":

@@ -46,6 +46,7 @@ type maxrateLine struct {
 	P50      float64       `json:"p50"`
 	P99      float64       `json:"p99"`
 	P999     float64       `json:"p999"`
+	EndToEnd float64       `json:"e2e_p99,omitempty"`
 	Held     bool          `json:"held"`
 	Why      string        `json:"why,omitempty"`
 }
@@ -57,6 +58,7 @@ func (s *search) lines() []maxrateLine {
 		out[i] = maxrateLine{
 			Order: t.Rep.Order, Phase: t.Phase, Offered: t.Rate, Achieved: v["throughput"], P50: v["response_p50"],
 			P99: v["response_p99"], P999: v["response_p999"], Held: t.held(), Why: cmp.Or(t.Rep.Problem, t.why),
+			EndToEnd: v[valueEndToEnd],
 		}
 	}
 	return out
