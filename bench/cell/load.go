@@ -80,12 +80,15 @@ type LoadShape struct {
 
 	Client   loadgen.ClientSettings `json:"client,omitzero"`
 	Inflight int                    `json:"inflight,omitempty"`
+
+	AbortShare float64 `json:"abort_share,omitempty"` // needs LoadSpec.CommitEvery
+	Tombstones float64 `json:"tombstones,omitempty"`
 }
 
 // ShapeOf returns the shape of a load. The shape shares the samples and the topic configs with c.
 func ShapeOf(c *loadgen.Config) *LoadShape {
 	return &LoadShape{c.Workload, c.Profile, c.Compression, c.Linger, c.BatchBytes, c.ClientID, c.Topics,
-		c.TopicConfigs, c.Consumers, c.Groups, c.RebalanceEvery, c.Client, c.Inflight}
+		c.TopicConfigs, c.Consumers, c.Groups, c.RebalanceEvery, c.Client, c.Inflight, c.AbortShare, c.Tombstones}
 }
 
 // LoadResult is what the load generator process reports after it has received all responses and verified the records.
@@ -112,10 +115,10 @@ func (s *LoadSpec) Config() (loadgen.Config, error) {
 		c.Workload, c.Profile, c.Compression, c.Linger = h.Workload, h.Profile, h.Compression, h.Linger
 		c.BatchBytes, c.ClientID, c.Topics, c.TopicConfigs = h.BatchBytes, h.ClientID, h.Topics, h.TopicConfigs
 		c.Consumers, c.Groups, c.RebalanceEvery = h.Consumers, h.Groups, h.RebalanceEvery
-		c.Client, c.Inflight = h.Client, h.Inflight
+		c.Client, c.Inflight, c.AbortShare, c.Tombstones = h.Client, h.Inflight, h.AbortShare, h.Tombstones
 	}
 	if s.Readers > 0 {
-		c.Create, c.Consumers, c.Transactions, c.CommitEvery = false, s.Readers, false, 0
+		c.Create, c.Consumers, c.Transactions, c.CommitEvery, c.AbortShare = false, s.Readers, false, 0, 0
 	}
 	return c, err
 }

@@ -8,6 +8,7 @@ import (
 
 	"dyno/bench"
 	"dyno/cmd/internal/exitcode"
+	"dyno/loadgen"
 
 	"github.com/spf13/cobra"
 )
@@ -17,7 +18,7 @@ const maxrateExamples = `  dyno maxrate --slo p99=10ms --nodes 3
   dyno maxrate --slo p99=5ms --bad 10% --width 5% --start 50000 --trial 5s --confirm 60s --json
   dyno maxrate --slo p99=20ms --brokers a:9093 --topic mine --tls-ca ca.pem --sasl scram-512:alice:password.txt
   dyno maxrate --slo p99=20ms --command-config client.properties --topic mine --highest 20000
-  dyno maxrate --slo p99=20ms --brokers a:9092 --topic shop --create --workload shop.yaml
+  dyno maxrate --slo p99=20ms --brokers a:9092 --topic shop --create --workload shop.yaml --start 1x --highest 10x
 
 For authentication with managed clusters, see: dyno load --help`
 
@@ -44,6 +45,7 @@ load generator is the bottleneck. Response times count from the intended send ti
 
 With --workload, the trials use the records, topics, consumers and client settings of a workload file, as in dyno load.
 The search sets the rate and the durations, and flags override the file. A trial is also bad if consumers fall behind.
+The result is also given in multiples of the workload's rate. Without --slo, the file's limits on latency apply.
 
 The search works like MLRsearch (IETF draft-ietf-bmwg-mlrsearch). It doubles the rate, then tries nearby rates in random
 order (--seed). A rate passes if the share of its trials that are bad is at most --bad. This takes at least 20 trials
@@ -90,12 +92,12 @@ func addMaxrateFlags(cmd *cobra.Command, cfg *bench.MaxrateConfig, fl *maxrateFl
 	f.IntVar(&cfg.RF, "rf", 0, "replication factor of a new topic (default 3; at most --nodes for fresh brokers)")
 	f.StringVar(&fl.workload, "workload", "", "YAML file with the workload of the trials; see: dyno load --help")
 	f.StringVar(&cfg.Acks, "acks", "all", "required acknowledgements: all (idempotent) or 1")
-	f.IntVar(&cfg.RecordBytes, "size", 1024, "size of a record value in bytes")
+	f.Var(&unitFlag{"1024", "int"}, "size", "`size` of a record value, such as 100 or 1KB")
 	f.IntVar(&cfg.Producers, "producers", 0, "number of producers (default 2)")
-	f.Float64Var(&cfg.Search.Start, "start", 0,
-		"first rate, in records per second (default 10000, or --highest if that is lower)")
-	f.Float64Var(&cfg.Search.Lowest, "lowest", 10, "lowest rate to try")
-	f.Float64Var(&cfg.Search.Highest, "highest", 1e8, "highest rate to try")
+	f.Var(&unitFlag{"0", "float64"}, "start",
+		"first `rate`, such as 10k, 5MB/s, or 3x the workload's rate (default 10k, within --lowest and --highest)")
+	f.Var(&unitFlag{"10", "float64"}, "lowest", "lowest `rate` to try")
+	f.Var(&unitFlag{"1e+08", "float64"}, "highest", "highest `rate` to try")
 	f.DurationVar(&cfg.Trial, "trial", 0, "measurement window of a short trial (default 3s)")
 	f.DurationVar(&cfg.Confirm, "confirm", 0, "length of the confirming trial (default five times --trial)")
 	f.DurationVar(&cfg.Warmup, "warmup", 0, "warm-up before each window (default 500ms)")
@@ -109,8 +111,8 @@ func addMaxrateFlags(cmd *cobra.Command, cfg *bench.MaxrateConfig, fl *maxrateFl
 
 // apply parses the flags into cfg.
 func (fl *maxrateFlags) apply(cmd *cobra.Command, cfg *bench.MaxrateConfig) (err error) {
-	if err := noZeros(cmd, "nodes", "partitions", "rf", "size", "producers", "start", "lowest", "highest", "trial",
-		"confirm", "trials-max", "seed"); err != nil {
+	if err := noZeros(cmd, "nodes", "partitions", "rf", "size", "producers", "trial", "confirm", "trials-max",
+		"seed"); err != nil {
 		return err
 	}
 	if err := fl.cluster.apply(&cfg.Brokers, &cfg.TLS, &cfg.SASL); err != nil {
@@ -146,10 +148,30 @@ func (fl *maxrateFlags) apply(cmd *cobra.Command, cfg *bench.MaxrateConfig) (err
 	if cfg.Search.Width == 0 {
 		return usageError("--width 0: want 1%% to 90%%")
 	}
-	if !cmd.Flags().Changed("workload") {
-		return nil
+	return fl.applyLoad(cmd, cfg)
+}
+
+// applyLoad applies the size, the workload and the rates. Each of them depends on the one before it.
+func (fl *maxrateFlags) applyLoad(cmd *cobra.Command, cfg *bench.MaxrateConfig) error {
+	text := cmd.Flag("size").Value.String()
+	size, err := loadgen.ParseSize(text)
+	if cfg.RecordBytes = size.Fixed; err != nil || size.Fixed == 0 {
+		return usageError("--size %q: want one size, such as 100 or 1KB; a --workload can have a mix", text)
 	}
-	notes, err := cfg.ReadWorkload(fl.workload, cmd.Flags().Changed)
-	printWorkloadNotes(cmd, fl.workload, notes)
-	return exitcode.Wrap(exitcode.Usage, err)
+	if cmd.Flags().Changed("workload") {
+		notes, err := cfg.ReadWorkload(fl.workload, cmd.Flags().Changed)
+		if printWorkloadNotes(cmd, fl.workload, notes); err != nil {
+			return exitcode.Wrap(exitcode.Usage, err)
+		}
+	}
+	rates := []*float64{&cfg.Search.Start, &cfg.Search.Lowest, &cfg.Search.Highest}
+	for i, name := range []string{"start", "lowest", "highest"} {
+		f := cmd.Flag(name)
+		if *rates[i], err = cfg.ParseRate(f.Value.String()); err != nil {
+			return usageError("--%s: %s", name, strings.TrimPrefix(err.Error(), loadgen.ErrUsage.Error()+": rate: "))
+		} else if f.Changed && *rates[i] == 0 {
+			return usageError("--%s %s: want more than 0", name, f.Value)
+		}
+	}
+	return nil
 }

@@ -54,8 +54,9 @@ type Config struct {
 	Confirm time.Duration // measured duration of the confirmation trial; default 5 * Trial
 	JSON    bool          // print one JSON object instead of the table
 
-	shape *cell.LoadShape // set by ReadWorkload
-	load  loader          // overridden by tests
+	shape    *cell.LoadShape // set by ReadWorkload
+	workload workload        // set by ReadWorkload
+	load     loader          // overridden by tests
 }
 
 func (c *Config) setDefaults() {
@@ -139,7 +140,8 @@ func (c *Config) spec() lab.LoadSpec {
 	return lab.LoadSpec{
 		Brokers: c.Brokers, Topic: c.Topic, Existing: !c.Create, Partitions: c.Partitions, RF: c.RF, Acks: c.Acks,
 		SizeBytes: c.RecordBytes, Producers: c.Producers, Warmup: c.Warmup, Window: c.Trial, Seed: c.Search.Seed,
-		TLS: c.TLS, SASL: c.SASL, Shape: c.shape, FitSpread: true,
+		TLS: c.TLS, SASL: c.SASL, Shape: c.shape, FitSpread: true, CommitEvery: c.workload.commitEvery,
+		Isolation: c.workload.isolation,
 	}
 }
 
@@ -192,7 +194,9 @@ func (c *Config) diskNeed(t maxrate.Trial) int64 {
 	if t.Phase == maxrate.Confirm {
 		long = c.Warmup + c.Confirm
 	}
-	return min(lab.DiskNeed(long), int64(t.Rate*float64(c.RecordBytes)*long.Seconds())*int64(c.RF)*copies+spare)
+	spec := c.spec()
+	spec.Rate = t.Rate
+	return min(lab.DiskNeed(long), int64(bytesPerSecond(&spec)*long.Seconds())*int64(c.RF)*copies+spare)
 }
 
 // search holds the state of a running rate search. It is not safe for concurrent use.

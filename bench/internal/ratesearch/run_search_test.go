@@ -283,7 +283,7 @@ func TestJudgeOfARate(t *testing.T) {
 		res.Detail.Confirmed, res.Detail.After, res.Report.Saturated = 1000, 50, loadgen.BottleneckNone
 		res.Report.Response, res.Detail.Window = &loadgen.Quantiles{P99: 9e6, P999: 20e6}, time.Second
 		c.change(res)
-		if why, generator := judgeRate(slo, res); (why == "") != (c.why == "") || !strings.Contains(why, c.why) ||
+		if why, generator := judgeRate(slo, res, 0); (why == "") != (c.why == "") || !strings.Contains(why, c.why) ||
 			generator != c.generator {
 			t.Errorf("%s: %q, %v", name, why, generator)
 		}

@@ -74,8 +74,9 @@ func expectedInFlight(res *lab.LoadResult) float64 {
 // judgeRate returns the reason why a fixed-rate load missed the SLO, or "" if it met the SLO. Every bound must be met,
 // every record must be acknowledged, the backlog must not grow, any consumers must keep up, and the generator must not
 // be the bottleneck. The second result is true if the generator was the bottleneck, in which case the trial says
-// nothing about the cluster. Verification failures are not handled here, because they end the search.
-func judgeRate(slo []Bound, res *lab.LoadResult) (why string, generator bool) {
+// nothing about the cluster. Verification failures are not handled here, because they end the search. The
+// duration is how long the workload itself keeps a record from its consumers.
+func judgeRate(slo []Bound, res *lab.LoadResult, delay time.Duration) (why string, generator bool) {
 	r := &res.Report
 	switch behind := lab.DescribeAnomalies(res); {
 	case r.Saturated == loadgen.BottleneckGenerator:
@@ -89,7 +90,7 @@ func judgeRate(slo []Bound, res *lab.LoadResult) (why string, generator bool) {
 			res.Detail.After, res.Detail.Confirmed), false
 	case r.E2E == nil && res.Detail.Consumption != nil:
 		return "the consumers fall behind: they did not receive every record", false
-	case r.E2E != nil && float64(r.E2E.P50-r.Response.P50) > backlogShareMax*float64(res.Detail.Window):
+	case r.E2E != nil && float64(r.E2E.P50-r.Response.P50-int64(delay)) > backlogShareMax*float64(res.Detail.Window):
 		// The median ignores a short pause, but it grows with the window if the consumers are too slow.
 		return fmt.Sprintf("the consumers fall behind: the median end-to-end latency is %v",
 			time.Duration(r.E2E.P50).Round(time.Millisecond)), false

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"dyno/bench/internal/lab"
+	"dyno/bench/internal/ratesearch/maxrate"
 	"dyno/loadgen"
 )
 
@@ -19,8 +20,22 @@ func TestEndToEndBounds(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if why, _ := judgeRate([]Bound{b}, res); why != want {
+		if why, _ := judgeRate([]Bound{b}, res, 0); why != want {
 			t.Errorf("%s: %q, want %q", text, why, want)
+		}
+	}
+}
+
+// A consumer sees a transactional record only after its commit, however fast the consumer is.
+func TestWaitingForACommitIsNotFallingBehind(t *testing.T) {
+	k := &kneeLoad{knee: 1e6, spoil: func(_ int, res *lab.LoadResult) error {
+		res.Detail.Window, res.Report.E2E = time.Second, &loadgen.Quantiles{P50: 100e6}
+		return nil
+	}}
+	for commitEvery, want := range map[time.Duration]bool{0: false, 200 * time.Millisecond: true} {
+		s := Trials{Spec: lab.LoadSpec{CommitEvery: commitEvery}, Load: k.run}
+		if made, err := s.Try(t.Context(), maxrate.Trial{Rate: 10}); err != nil || made.held() != want {
+			t.Errorf("commits every %v: %q, %v", commitEvery, made.why, err)
 		}
 	}
 }

@@ -53,6 +53,11 @@ func formatRate(rate float64) string {
 	return fmt.Sprintf("%.1f", rate)
 }
 
+// formatMultiple formats a ratio with three significant digits, and without an exponent.
+func formatMultiple(ratio float64) string {
+	return strconv.FormatFloat(ratio, 'f', max(0, 2-int(math.Floor(math.Log10(ratio)))), 64)
+}
+
 // These names identify the values that a search trial records in addition to the usual load measurements.
 const (
 	valueHeld      = "held"      // 1 if the rate met the SLO, otherwise 0
@@ -105,7 +110,11 @@ func (s *Trials) Try(ctx context.Context, t maxrate.Trial) (trial, error) {
 			"search", process.ErrInvalid, v.Foreign)
 	}
 	s.capacity = cmp.Or(res.Detail.Capacity, s.capacity)
-	out.why, out.generator = judgeRate(s.Slo, res)
+	delay := spec.CommitEvery
+	if spec.Shape != nil {
+		delay += spec.Shape.Client.ProcessingTime
+	}
+	out.why, out.generator = judgeRate(s.Slo, res, delay)
 	values[valueHeld], values[valueGenerator] = number(out.why == ""), number(out.generator)
 	return out, nil
 }

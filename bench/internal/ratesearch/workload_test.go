@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"os"
 	"reflect"
 	"strings"
@@ -30,7 +31,9 @@ func TestTrialsUseTheWorkload(t *testing.T) {
 	writeFile(t, dir+"/w.yaml", `{saturate: true, records: 7, warmup: 1h, backlog: 1GiB, values-from: values,
   headers-from: headers, keys: "zipf:9:2", compression: lz4, linger: 1ms, batch-bytes: 16KiB, client-id: shop, acks: 1,
   topics: 2, partitions: 3, topic-config: {retention.ms: 1}, groups: 4, consumers: 5, rebalance-every: 2s, seed: 6,
-  producers: 7, arrivals: poisson}`)
+  producers: 7, arrivals: poisson, topic-weights: [3, 1], partition-weights: [5, 1, 1],
+  sticky-bytes: 2KB, processing-time: 1ms, transactions: true, commit-every: 1s, abort-share: 0.1, tombstones: 0.2,
+  isolation: read_uncommitted}`)
 	cfg := Config{Brokers: []string{"a:1"}, Create: true, Producers: 8}
 	notes, err := cfg.ReadWorkload(dir+"/w.yaml", func(flag string) bool { return flag == "producers" })
 	if err != nil || len(notes) != 1 || !strings.Contains(notes[0], "backlog is ignored") || cfg.RecordBytes != 4 {
@@ -88,7 +91,7 @@ func TestSearchRefusesAWorkloadBeforeTheFirstTrial(t *testing.T) {
 	for text, part := range map[string]string{
 		"arrivals: step\n":                       "a trial tests one rate",
 		"arrivals: burst\nburst: {period: 2s}\n": "multiples of 2s",
-		"size: 39\n":                             "workload: size 39",
+		"size: 17MiB\n":                          "workload: size 17825792",
 		"acks: 0\n":                              "send no acknowledgements",
 	} {
 		writeFile(t, path, text)
@@ -101,5 +104,51 @@ func TestSearchRefusesAWorkloadBeforeTheFirstTrial(t *testing.T) {
 			!strings.Contains(err.Error(), part) {
 			t.Errorf("%q: %v, want %s", text, err, part)
 		}
+	}
+}
+
+func TestSearchRelatesItsResultToTheWorkload(t *testing.T) {
+	path := t.TempDir() + "/w.yaml"
+	writeFile(t, path, `{rate: 1k, rate-curve: [1, 4, 1], size: {100: 3, 1000-2000: 1}, header-bytes: 50,
+  transactions: true, slo: [p99=10ms, errors=0]}`)
+	k := &kneeLoad{knee: 43_000}
+	opt, cfg := searchOf(t, k)
+	cfg.SLO, cfg.JSON, cfg.Search.Bad, cfg.Search.Width = nil, true, -1, 0.5
+	notes, err := cfg.ReadWorkload(path, nil)
+	if all := strings.Join(notes, "\n"); err != nil || !strings.Contains(all, "peak is 2.00 times its mean") ||
+		!strings.Contains(all, `"errors=0" is ignored`) || cfg.RecordBytes != 450 {
+		t.Fatalf("%q, mean size %d, %v", notes, cfg.RecordBytes, err)
+	}
+	if _, err := Run(t.Context(), opt, cfg); err != nil {
+		t.Fatal(err)
+	}
+	var got maxrateReport
+	if err := json.Unmarshal([]byte(opt.Out.(*strings.Builder).String()), &got); err != nil {
+		t.Fatal(err)
+	}
+	if *got.Workload != (multiples{1000, got.Low / 1000, got.High / 1000}) ||
+		*got.Peak != (multiples{2000, got.Low / 2000, got.High / 2000}) || got.Low == 0 ||
+		!strings.HasSuffix(got.Text, fmt.Sprintf("%.1f to %.1f times the workload's rate of 1000 records/s, and "+
+			"%.1f to %.1f times its peak of 2000 records/s",
+			got.Low/1000, got.High/1000, got.Low/2000, got.High/2000)) {
+		t.Errorf("%+v, %+v, %s", got.Workload, got.Peak, got.Text)
+	}
+	if load, err := k.specs[0].Config(); err != nil || load.Profile.Curve != nil || !load.Transactions ||
+		load.Workload.HeaderBytes != 50 {
+		t.Errorf("a trial's load: %+v, %v", load, err)
+	}
+}
+
+// The description identifies an interrupted search, so settings that a workload does not use must not change it.
+func TestDescriptionOfAPlainWorkloadIsStable(t *testing.T) {
+	path := t.TempDir() + "/w.yaml"
+	writeFile(t, path, "{rate: 500, size: 200, groups: 1}")
+	cfg := Config{Brokers: []string{"a:1"}, Create: true}
+	if _, err := cfg.ReadWorkload(path, nil); err != nil {
+		t.Fatal(err)
+	}
+	cfg.setDefaults()
+	if m := cfg.described(); m["workload"] != "9b60a9ec895287a9" || len(m) != 29 {
+		t.Errorf("%d entries: %v", len(m), m)
 	}
 }

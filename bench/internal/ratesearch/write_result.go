@@ -35,6 +35,34 @@ type maxrateReport struct {
 		Seconds float64 `json:"s"`
 		Trials  int     `json:"trials"`
 	} `json:"spent"`
+
+	Workload *multiples `json:"workload,omitempty"` // relative to the workload's mean rate, if it has one
+	Peak     *multiples `json:"peak,omitempty"`     // relative to the peak of the workload's rate curve
+	Notes    []string   `json:"notes,omitempty"`
+}
+
+// multiples holds both ends of the resulting interval as multiples of a rate. An end that was not found is 0.
+type multiples struct {
+	Rate float64 `json:"rate"`
+	Low  float64 `json:"times_low"`
+	High float64 `json:"times_high"`
+}
+
+// multiplesOf relates the answer to a rate. It returns nil if the rate is 0.
+func multiplesOf(a maxrate.Answer, rate float64) *multiples {
+	if rate == 0 {
+		return nil
+	}
+	return &multiples{Rate: rate, Low: a.Low / rate, High: a.High / rate}
+}
+
+// describe returns the multiples in words. The argument names the rate. The lower end must have been found.
+func (m *multiples) describe(name string) string {
+	times := "at least " + formatMultiple(m.Low)
+	if m.High > 0 {
+		times = formatMultiple(m.Low) + " to " + formatMultiple(m.High)
+	}
+	return fmt.Sprintf("%s times %s of %s records/s", times, name, formatRate(m.Rate))
 }
 
 // maxrateLine describes one trial.
@@ -79,7 +107,9 @@ func (s *search) publish() (*record.Run, error) {
 	for i := range run.Arms {
 		run.Arms[i].Observed = nil // A search uses the phase field for failure reasons, not for WAL phases.
 	}
-	run.Verdict = s.Verdict()
+	if run.Verdict = s.Verdict(); run.Verdict.HoldsAt > 0 {
+		run.Verdict.Text += s.cfg.workload.relate(run.Verdict)
+	}
 	if s.Ledger.Resumed > 0 {
 		s.Lab.CautionLast(fmt.Sprintf("%d trials come from an interrupted search on the same machine and commit",
 			s.Ledger.Resumed))
@@ -100,6 +130,18 @@ func (s *search) publish() (*record.Run, error) {
 		return run, err
 	}
 	return run, lab.VerdictError(run)
+}
+
+// relate returns a clause that gives the interval of a verdict in multiples of the workload's rates, if it has any.
+func (w workload) relate(v record.Verdict) (text string) {
+	a := maxrate.Answer{Low: v.HoldsAt, High: v.FailsAt}
+	if m := multiplesOf(a, w.rate); m != nil {
+		text = "; that is " + m.describe("the workload's rate")
+	}
+	if m := multiplesOf(a, w.peak); m != nil {
+		text += ", and " + m.describe("its peak")
+	}
+	return text
 }
 
 // joinBusy replaces the cautions about a busy machine, of which each trial can have one, by one caution.
@@ -156,7 +198,8 @@ func (s *search) report(run *record.Run, dir string) *maxrateReport {
 	r := &maxrateReport{
 		Schema: maxrateSchema, SLO: SloText(s.Slo), Low: a.Low, High: a.High, Confirmed: a.Confirmed,
 		Verdict: run.Verdict.Result, Text: run.Verdict.Text, Seed: s.cfg.Search.Seed, Result: dir,
-		Trials: s.lines(), Config: run.Config,
+		Trials: s.lines(), Config: run.Config, Notes: run.Notes,
+		Workload: multiplesOf(a, s.cfg.workload.rate), Peak: multiplesOf(a, s.cfg.workload.peak),
 	}
 	r.Spent.Seconds, r.Spent.Trials = run.Seconds, len(s.made)
 	return r

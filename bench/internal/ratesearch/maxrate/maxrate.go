@@ -15,7 +15,7 @@ var ErrConfig = errors.New("maxrate")
 // Config configures a search for the highest rate that passes its trials. A zero field selects the default. Rates are
 // in events/s.
 type Config struct {
-	Start     float64 // first rate to try; default 10,000
+	Start     float64 // first rate to try; default 10,000, or the nearest rate from Lowest to Highest
 	Lowest    float64 // lowest rate to try; default 10
 	Highest   float64 // highest rate to try; default 1e8
 	Width     float64 // width of the resulting rate interval, as a fraction of its upper end; default 0.03
@@ -33,7 +33,7 @@ const (
 func (c *Config) setDefaults() {
 	c.Lowest = cmp.Or(c.Lowest, 10)
 	c.Highest = cmp.Or(c.Highest, 1e8)
-	c.Start = cmp.Or(c.Start, min(10_000, c.Highest))
+	c.Start = cmp.Or(c.Start, min(max(10_000, c.Lowest), c.Highest))
 	c.Width = cmp.Or(c.Width, 0.03)
 	c.Bad = max(cmp.Or(c.Bad, 0.05), 0)
 	c.TrialsMax = cmp.Or(c.TrialsMax, 300)
