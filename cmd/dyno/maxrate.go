@@ -14,7 +14,7 @@ import (
 )
 
 const maxrateExamples = `  dyno maxrate --slo p99=10ms --nodes 3
-  dyno maxrate --slo p99=10ms --slo p999=50ms --brokers a:9092,b:9092,c:9092 --create --partitions 8 --rf 3
+  dyno maxrate --slo p99=10ms --slo p999=50ms --brokers a:9092,b:9092,c:9092 --create --delete --rf 3
   dyno maxrate --slo p99=5ms --bad 10% --width 5% --start 50000 --trial 5s --confirm 60s --json
   dyno maxrate --slo p99=20ms --brokers a:9093 --topic mine --tls-ca ca.pem --sasl scram-512:alice:password.txt
   dyno maxrate --slo p99=20ms --command-config client.properties --topic mine --highest 20000
@@ -87,7 +87,9 @@ func addMaxrateFlags(cmd *cobra.Command, cfg *bench.MaxrateConfig, fl *maxrateFl
 		"bootstrap brokers of a running cluster, host:port,… (default: fresh brokers for each trial)")
 	f.IntVar(&cfg.Nodes, "nodes", 3, "without --brokers: number of fresh brokers")
 	f.StringVar(&cfg.Topic, "topic", "dyno-maxrate", "with --brokers: topic to write to")
-	f.BoolVar(&cfg.Create, "create", false, "create the topic if it is missing")
+	f.BoolVar(&cfg.Create, "create", false, "create the topic if it is missing, with a bounded retention")
+	f.BoolVar(&cfg.Delete, "delete", false,
+		"with --create: delete the topics that the search created, unless they hold evidence of a violation")
 	f.IntVar(&cfg.Partitions, "partitions", 8, "number of partitions of a new topic")
 	f.IntVar(&cfg.RF, "rf", 0, "replication factor of a new topic (default 3; at most --nodes for fresh brokers)")
 	f.StringVar(&fl.workload, "workload", "", "YAML file with the workload of the trials; see: dyno load --help")
@@ -122,7 +124,7 @@ func (fl *maxrateFlags) apply(cmd *cobra.Command, cfg *bench.MaxrateConfig) (err
 	if len(cfg.Brokers) > 0 && (cmd.Flags().Changed("nodes") || cmd.Flags().Changed("dyno")) {
 		return usageError("--nodes and --dyno cannot be used with --brokers, which names a running cluster")
 	}
-	for _, name := range append([]string{"topic", "create"}, loginFlags...) {
+	for _, name := range append([]string{"topic", "create", "delete"}, loginFlags...) {
 		if len(cfg.Brokers) == 0 && cmd.Flags().Changed(name) {
 			return usageError("--%s applies only to a running cluster: name it with --brokers", name)
 		}

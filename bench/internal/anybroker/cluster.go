@@ -33,6 +33,8 @@ type Cluster struct {
 	ID string // the cluster id that the brokers report; may be empty
 	// Config is the workload, directed at this cluster and its topics. It is set by CreateTopics.
 	Config loadgen.Config
+	// TopicIDs holds the ids of the topics that CreateTopics has created, by name. Older brokers report no ids.
+	TopicIDs map[string]string
 
 	endpoint Endpoint
 	client   *kgo.Client
@@ -51,7 +53,7 @@ func Connect(ctx context.Context, e Endpoint) (*Cluster, error) {
 	if err != nil {
 		return nil, asUsage(err)
 	}
-	c := &Cluster{endpoint: e}
+	c := &Cluster{endpoint: e, TopicIDs: map[string]string{}}
 	c.client, err = kgo.NewClient(append(login, kgo.SeedBrokers(e.Brokers...), kgo.ClientID("dyno-compare"),
 		kgo.DisableClientMetrics(), kgo.MetadataMinAge(10*time.Millisecond), kgo.RequestRetries(len(e.Brokers)+1),
 		kgo.RetryBackoffFn(func(int) time.Duration { return retryInterval }))...)
@@ -101,6 +103,14 @@ const replicasDefault = 3
 // CreateTopics creates the topics of a workload, and waits until all their partitions have leaders. It returns ErrUsage
 // if one of the topics exists. The caller must call DeleteTopics even after an error.
 func (c *Cluster) CreateTopics(ctx context.Context, cfg loadgen.Config) error {
+	if err := c.RequestTopics(ctx, cfg); err != nil {
+		return err
+	}
+	return c.AwaitWhole(ctx, requestTimeout)
+}
+
+// RequestTopics is like CreateTopics, but does not wait for the partitions.
+func (c *Cluster) RequestTopics(ctx context.Context, cfg loadgen.Config) error {
 	configs, names := map[string]*string{}, cfg.TopicNames()
 	for key, value := range cfg.TopicConfigs {
 		configs[key] = &value
@@ -124,6 +134,9 @@ func (c *Cluster) CreateTopics(ctx context.Context, cfg loadgen.Config) error {
 			err = fmt.Errorf("create topic %s, which may be left behind: the response omits it", name)
 		case resp.Err == nil, errors.Is(resp.Err, kerr.RequestTimedOut): // after a timeout, the creation continues
 			c.created = append(c.created, name)
+			if resp.ID != (kadm.TopicID{}) {
+				c.TopicIDs[name] = resp.ID.String()
+			}
 		case errors.Is(resp.Err, kerr.TopicAlreadyExists):
 			err = existsError(name)
 		default:
@@ -131,20 +144,32 @@ func (c *Cluster) CreateTopics(ctx context.Context, cfg loadgen.Config) error {
 				resp.Err, textfile.PrintableLine(resp.ErrMessage))
 		}
 	}
+	return err
+}
+
+// Created returns the topics that DeleteTopics would delete.
+func (c *Cluster) Created() []string { return slices.Clone(c.created) }
+
+// Adopt treats a topic that an earlier process created as if this Cluster had created it.
+func (c *Cluster) Adopt(name string) { c.created = append(c.created, name) }
+
+// ListTopics describes the named topics. A missing topic has the error kerr.UnknownTopicOrPartition.
+func (c *Cluster) ListTopics(ctx context.Context, names ...string) (kadm.TopicDetails, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	topics, err := c.admin.ListTopics(ctx, names...)
 	if err != nil {
-		return err
+		return nil, fmt.Errorf("look for topic %s: %w", names[0], err)
 	}
-	return c.AwaitWhole(ctx, requestTimeout)
+	return topics, nil
 }
 
 // requireAbsent checks that none of the topics exists. CreateTopics alone cannot tell, because an overloaded controller
 // can time out before it looks for the topic.
 func (c *Cluster) requireAbsent(ctx context.Context, names []string) error {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
-	topics, err := c.admin.ListTopics(ctx, names...)
+	topics, err := c.ListTopics(ctx, names...)
 	if err != nil {
-		return fmt.Errorf("look for topic %s: %w", names[0], err)
+		return err
 	}
 	for name, topic := range topics {
 		if !errors.Is(topic.Err, kerr.UnknownTopicOrPartition) {

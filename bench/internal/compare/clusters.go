@@ -6,7 +6,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"maps"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -125,19 +124,8 @@ func newClusterRuns(opt *lab.Options, cfg *Comparison) (*clusterRuns, error) {
 	if err := anybroker.Validate(settling(load.Config, req.Settle)); err != nil && req.Settle > 0 {
 		return nil, fmt.Errorf("%w (in the load that --settle %v limits; --settle 0 skips that load)", err, req.Settle)
 	}
-	load.Config.TopicConfigs = topicConfigs(&load.Config)
+	load.Config.TopicConfigs = anybroker.BoundedConfigs(&load.Config)
 	return &clusterRuns{req: &req, load: load, described: &conclusion.Clusters{A: a, B: b}}, nil
-}
-
-// topicConfigs returns the configs of the topics, which limit their size. The workload's own configs take precedence.
-func topicConfigs(load *loadgen.Config) map[string]string {
-	// Retention deletes whole segments, so a partition needs several. Very small segments would distort the results.
-	const retentionBytes, segments, segmentBytesMin = 2 << 30, 4, 16 << 20
-	each := int64(retentionBytes) / int64(load.Partitions*len(load.TopicNames()))
-	configs := map[string]string{"cleanup.policy": "delete", // compaction would look like lost records
-		"retention.bytes": fmt.Sprint(each), "segment.bytes": fmt.Sprint(max(each/segments, segmentBytesMin))}
-	maps.Copy(configs, load.TopicConfigs)
-	return configs
 }
 
 // newTopicName returns a name that no existing topic has.

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -40,7 +41,8 @@ type Config struct {
 	Dyno    []string // executable and leading arguments
 
 	Topic       string // only for an existing cluster; default dyno-maxrate
-	Create      bool   // only for an existing cluster: create the topic if it is missing
+	Create      bool   // only for an existing cluster: create the topic if it is missing, with a bounded retention
+	Delete      bool   // with Create: delete the topics that the search created, unless a trial found a violation
 	Partitions  int    // partitions of a newly created topic; default 8
 	RF          int    // replication factor; default min(3, Nodes)
 	Acks        string // "all" (default) or "1"
@@ -88,6 +90,8 @@ func (c *Config) validate() error {
 		return bad("%v", err)
 	case acks == loadgen.AcksNone:
 		return bad("acks 0: brokers send no acknowledgements, so response times cannot be measured")
+	case c.Delete && !c.Create:
+		return bad("--delete applies only to a topic that the search creates: add --create")
 	case len(c.SLO) == 0:
 		return bad("no SLO: give at least one, such as p99=10ms")
 	case slices.ContainsFunc(c.SLO, Bound.endToEnd) && (c.shape == nil || c.shape.Consumers+c.shape.Groups == 0):
@@ -177,7 +181,9 @@ func Run(ctx context.Context, opt lab.Options, cfg Config) (_ *record.Run, err e
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, s.Close()) }()
-	if err := s.All(ctx, s.turns); err != nil {
+	s.topics = topics{cfg: &cfg, lab: s.Lab, ids: map[string]string{}}
+	err = s.All(ctx, s.turns)
+	if s.topics.close(ctx); err != nil {
 		return nil, err
 	}
 	return s.publish()
@@ -203,7 +209,8 @@ func (c *Config) diskNeed(t maxrate.Trial) int64 {
 type search struct {
 	*Trials
 	*lab.Execution
-	cfg *Config
+	cfg    *Config
+	topics topics // unused with fresh brokers
 }
 
 // turns yields the trials that the plan requests, until the plan is done or a guarantee is violated. When yield
@@ -230,6 +237,7 @@ func (s *search) turns(yield func(lab.Turn) bool) {
 			return
 		}
 		line := s.Ledger.Line(name, c.Repetitions)
+		maps.Copy(s.topics.ids, line.Observed)
 		s.Take(trial{t, line.Phase, line.Repetition.Values[valueGenerator] == 1, line.Repetition})
 		if line.Repetition.Status == record.Failed {
 			return
@@ -240,14 +248,17 @@ func (s *search) turns(yield func(lab.Turn) bool) {
 // measure runs a trial. If the rate missed the SLO, the reason is stored in b.Phase.
 func (s *search) measure(ctx context.Context, b *lab.CellEnv, t maxrate.Trial) error {
 	switch {
+	case s.cfg.load != nil && s.cfg.Create && len(s.cfg.Brokers) > 0:
+		s.Load = s.topics.manage(s.cfg.load)
 	case s.cfg.load != nil:
 		s.Load = s.cfg.load
 	case len(s.cfg.Brokers) > 0:
-		s.Load = external(s.Lab)
+		s.Load = s.topics.manage(external(s.Lab))
 	default:
 		s.Load = Embedded(b, s.cfg.Nodes)
 	}
 	made, err := s.Try(ctx, t)
 	b.Rep.Status, b.Rep.Problem, b.Rep.Values, b.Phase = made.Rep.Status, made.Rep.Problem, made.Rep.Values, made.why
+	b.Observed = s.topics.unsavedIDs()
 	return err
 }

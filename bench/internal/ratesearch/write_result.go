@@ -105,7 +105,7 @@ func (s *search) publish() (*record.Run, error) {
 	})
 	run := s.Result()
 	for i := range run.Arms {
-		run.Arms[i].Observed = nil // A search uses the phase field for failure reasons, not for WAL phases.
+		run.Arms[i].Observed = nil // A search stores failure reasons and topic ids there, not WAL phases.
 	}
 	if run.Verdict = s.Verdict(); run.Verdict.HoldsAt > 0 {
 		run.Verdict.Text += s.cfg.workload.relate(run.Verdict)
