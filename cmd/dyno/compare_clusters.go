@@ -60,12 +60,12 @@ func (fl *clusterPairFlags) apply(cmd *cobra.Command) error {
 	}
 	fl.a.noteUnused(cmd)
 	fl.b.noteUnused(cmd)
+	c.Command = repeatCommand(cmd)
 	for name, d := range map[string]*time.Duration{"settle": &c.Settle, "pause": &c.Pause} {
 		if given(name) && *d == 0 {
 			*d = -1 // none, rather than the default
 		}
 	}
-	c.Command = repeatCommand(cmd)
 	switch {
 	case given("rate") && fl.saturate:
 		return usageError("want only one of --rate and --saturate")
