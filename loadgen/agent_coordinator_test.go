@@ -162,7 +162,8 @@ func TestProgressShowsNoUnmeasuredLatency(t *testing.T) {
 
 // A producer that has not heard from a partition since its leader left waits for that leader, not for its successors.
 func TestStallBelongsToTheLastKnownLeader(t *testing.T) {
-	e := newEvents(newClock(), client.NewLayout([]string{"t"}, []int{1}), []int32{3})
+	e := newEvents(newClock())
+	e.follow(client.NewLayout([]string{"t"}, []int{1}), []int32{3})
 	for epoch, leader := range []int32{1, 2} {
 		e.noteLeaders([]client.State{{Leaders: []int32{leader}, Epochs: []int32{int32(epoch)}}}, int64(10+10*epoch))
 	}

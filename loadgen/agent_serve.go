@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"dyno/internal/dialer"
 	"dyno/loadgen/internal/client"
 	"dyno/loadgen/internal/login"
 	"dyno/loadgen/internal/rpc"
@@ -30,6 +31,7 @@ var ErrAgent = errors.New("agent failed")
 // stopped the load and closed conn. The optional callback receives this agent's progress about once a second.
 func ServeAgent(ctx context.Context, conn io.ReadWriteCloser, progress func(Progress)) error {
 	l := &load{clk: newClock()}
+	l.clk.portable = dialer.Replaced(ctx)
 	var finished atomic.Bool
 	var sampled, acked int64 // the time of the last sample, and the records acknowledged until then
 	err := rpc.Serve(ctx, conn, coordinatorTimeout, sentinels, func(ctx context.Context, request any) (any, error) {
@@ -101,6 +103,7 @@ type planStep struct {
 	Part       part
 	Partitions []int // of each topic
 	WallOffset time.Duration
+	Watched    bool
 }
 
 // wallErrorMin is the offset from the coordinator's wall clock above which an agent's wall clock counts as wrong.
@@ -120,7 +123,7 @@ func (p planStep) apply(ctx context.Context, l *load) (_ any, err error) {
 		}
 		l.samples = nil
 	}
-	cfg.sizes = cfg.Workload.recordSizes()
+	cfg.sizes, cfg.watches = cfg.Workload.recordSizes(), p.Watched
 	if p.WallOffset.Abs() > wallErrorMin {
 		// The client compares a record's timestamp with the agent's wall clock to find the record's age.
 		l.clk.wallError, cfg.DeliveryTimeout = p.WallOffset, max(cfg.DeliveryTimeout+p.WallOffset, time.Second)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"dyno/loadgen/internal/fault"
 	"dyno/loadgen/internal/timeline"
 )
 
@@ -23,7 +24,7 @@ func init() {
 		samplesStep{}, planStep{}, pingStep{}, finishStep{}, checkStep{},
 		prepareStep{}, consumeStep{}, windowStep{}, sendStep{}, sampleStep{},
 		steerStep{}, countersStep{}, drainStep{}, positionsStep{}, exportStep{}, importStep{}, verifyStep{},
-		coverageStep{}, []offsetSet{}, pipeStep{},
+		coverageStep{}, []offsetSet{}, pipeStep{}, closeStep{}, renewStep{}, pipeEnd{},
 		pong{}, &sample{}, counters{}, &outcome{}, findings{},
 	} {
 		gob.Register(v)
@@ -65,16 +66,20 @@ func (p prepareStep) apply(ctx context.Context, l *load) (_ any, err error) {
 
 // consumeStep starts the live consumers at the given offsets, and waits until the members of groups have joined. The
 // reply is a note for the user, or nil.
-type consumeStep struct{ From []int64 }
+type consumeStep struct {
+	From   []int64
+	Source topicIdentity // of the first topic, for a pipeline
+}
 
 func (c consumeStep) apply(ctx context.Context, l *load) (_ any, err error) {
 	if l.cfg.piped() {
 		note := ""
 		if l.verifierOf(0) == l.part.Index {
-			l.pipe, note, err = startPipe(ctx, l)
+			l.pipe, note, err = startPipe(ctx, l, c.Source)
 		}
 		return note, err
 	}
+	l.gate.set(l.cfg.FromStart) // such consumers begin with the window
 	if l.cons, err = startConsumers(l, c.From); err != nil || l.cfg.Groups == 0 {
 		return nil, err
 	}
@@ -86,7 +91,10 @@ func (c consumeStep) apply(ctx context.Context, l *load) (_ any, err error) {
 
 // windowStep fixes the times of the warm-up and the timed window on the run's clock. End is 0 if Config.Records ends
 // the run.
-type windowStep struct{ Start, WarmEnd, End int64 }
+type windowStep struct {
+	Start, WarmEnd, End int64
+	Faults              fault.Times
+}
 
 func (w windowStep) apply(_ context.Context, l *load) (any, error) {
 	l.openWindow(w)
@@ -112,6 +120,9 @@ type sample struct {
 	Events  []timeline.Entry
 	Dropped int64 // events that did not fit into Events
 	Totals  totals
+	Waiting waiting
+	Signs   fault.Signs
+	Pauses  ages // of the machine
 }
 
 // totals holds what a process has counted since the start of the run.
@@ -130,14 +141,13 @@ func (sampleStep) apply(_ context.Context, l *load) (any, error) {
 	s := gather(l.recorders, &l.scratch)
 	t := &s.Totals
 	t.Began, t.Found = l.began.Load(), l.found.get()
-	for _, p := range l.producers {
-		t.Sent += p.sent.Load()
-		t.Full += p.full.Load()
-	}
+	t.Sent, t.Full = l.sentAndFull()
+	s.Waiting, s.Pauses = l.findWaiting(), l.pauses.take()
 	t.Errors, t.FirstError = l.errs.Snapshot()
 	t.Retried, t.FirstRetried = l.witness.Refused.Snapshot()
 	fetches, _ := l.fetchErr.Snapshot()
-	t.Errors = addCounts(t.Errors, "", fetches)
+	codes, _ := l.witness.Codes.Snapshot()
+	t.Errors = addCounts(addCounts(t.Errors, "", fetches), "", codes)
 	s.Events, s.Dropped = l.witness.Events.Take()
 	return s, nil
 }
@@ -158,7 +168,6 @@ type steerStep struct {
 	End    int64 // the end of the timed window
 	Paused bool  // the consumers must not read
 	Silent bool  // the run is about to stop because the cluster does not respond
-	Listen bool  // no response arrived in the last second, so capture the errors of retried batches
 }
 
 func (s steerStep) apply(_ context.Context, l *load) (any, error) {
@@ -167,9 +176,6 @@ func (s steerStep) apply(_ context.Context, l *load) (any, error) {
 	}
 	l.gate.set(s.Paused)
 	l.silent.Store(s.Silent)
-	if s.Listen {
-		l.witness.Listen()
-	}
 	return nil, nil
 }
 
@@ -187,13 +193,15 @@ func (countersStep) apply(_ context.Context, l *load) (any, error) {
 }
 
 // drainStep waits for the outstanding responses. The reply is an *outcome.
-type drainStep struct{}
+type drainStep struct {
+	Gone bool // a topic was deleted, so its records will get no response
+}
 
 // rejectedDrainTimeout limits the wait for outstanding responses if the brokers have rejected every record so far.
 const rejectedDrainTimeout = time.Second
 
-func (drainStep) apply(ctx context.Context, l *load) (any, error) {
-	if _, refused := l.witness.Refused.Snapshot(); refused != "" && l.acked() == 0 {
+func (d drainStep) apply(ctx context.Context, l *load) (any, error) {
+	if _, refused := l.witness.Refused.Snapshot(); refused != "" && l.acked() == 0 || d.Gone {
 		return l.drain(ctx, min(l.cfg.DrainTimeout, rejectedDrainTimeout))
 	}
 	return l.drain(ctx, l.cfg.DrainTimeout)

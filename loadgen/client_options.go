@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"dyno/internal/dialer"
 	"dyno/loadgen/internal/client"
 	"dyno/loadgen/internal/login"
 
@@ -23,16 +24,15 @@ func ParseBrokers(list string) []string { return login.Addresses(list) }
 // checks the connection before it starts producers, so an EOF means that a broker is restarting. AlwaysRetryEOF makes
 // the client retry it.
 func clientOpts(ctx context.Context, cfg *Config, witness *client.Witness) ([]kgo.Opt, error) {
-	opts := []kgo.Opt{
+	secure, opts, err := loginParts(ctx, cfg.TLS, cfg.SASL)
+	timeout := max(cfg.ConnectTimeout/3, time.Second) // leave time to try other brokers if one hangs
+	return append(opts,
 		kgo.SeedBrokers(cfg.Brokers...),
 		kgo.DisableClientMetrics(),
 		kgo.AlwaysRetryEOF(),
 		kgo.WithHooks(witness),
-		kgo.WithLogger(witness),
-		kgo.DialTimeout(max(cfg.ConnectTimeout/3, time.Second)), // leave time to try other brokers if one hangs
-	}
-	in, err := LoginOpts(ctx, cfg.TLS, cfg.SASL)
-	return append(opts, in...), err
+		witness.Dialer(dialer.From(ctx), secure, timeout),
+	), err
 }
 
 // Connect returns a client that has logged in to a broker. It uses only the fields Brokers, TLS, SASL and
@@ -74,6 +74,7 @@ func (t *target) fetchOpts() []kgo.Opt {
 	return append(opts,
 		kgo.ClientID(cmp.Or(t.cfg.ClientID, client.ID+"-reader")),
 		kgo.Rack(t.cfg.Client.Rack),
+		kgo.RecheckPreferredReplicaInterval(javaReplicaLease),
 		kgo.KeepControlRecords(),
 		kgo.FetchMaxWait(javaFetchWait),
 		kgo.FetchMaxBytes(fetchMaxBytes),

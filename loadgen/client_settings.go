@@ -2,6 +2,7 @@ package loadgen
 
 import (
 	"cmp"
+	"fmt"
 	"math/rand/v2"
 	"reflect"
 	"strconv"
@@ -181,4 +182,25 @@ func (s *ClientSettings) fetchOpts() (opts []kgo.Opt) {
 		opts = append(opts, kgo.FetchMaxWait(s.FetchMaxWait))
 	}
 	return opts
+}
+
+// unlikeJava names the defaults of this run that differ from the defaults of Kafka's Java clients, which follow each
+// value in parentheses.
+func (c *Config) unlikeJava() (list []string) {
+	differs := func(applies bool, text string) {
+		if applies {
+			list = append(list, text)
+		}
+	}
+	produces := !c.ConsumeOnly
+	differs(produces && c.Linger == 0, "linger.ms=0 (5)")
+	differs(produces && (c.BatchBytes == 0 || c.BatchBytes > batchBytes), "batch.size=1000000 (16384)")
+	differs(true, "request.timeout.ms=10000 (30000)")
+	differs(produces, fmt.Sprintf("delivery.timeout.ms=%d (120000)", c.DeliveryTimeout.Milliseconds()))
+	differs(produces && c.RetryEvery > 0,
+		fmt.Sprintf("retry.backoff.ms=%d (100 to 1000)", c.RetryEvery.Milliseconds()))
+	differs(c.Consumers > 0 && c.Client.FetchMaxBytes == 0, "fetch.max.bytes=16MiB (50MiB)")
+	differs(c.Consumers > 0 && c.Client.MaxPartitionFetchBytes == 0, "max.partition.fetch.bytes=4MiB (1MiB)")
+	differs(c.Groups > 0 && c.Client.Rack != "", "a group rebalances to leave a failed follower (it does not)")
+	return list
 }

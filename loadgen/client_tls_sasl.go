@@ -3,6 +3,7 @@ package loadgen
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -51,26 +52,33 @@ func UnusedClientProperties(path string) []string {
 // LoginOpts returns the client options for TLS and SASL. Cancelling ctx aborts a request to a token endpoint. The
 // function fails with ErrUsage or ErrUnreachable.
 func LoginOpts(ctx context.Context, t TLSConfig, s SASLConfig) (opts []kgo.Opt, err error) {
+	secure, opts, err := loginParts(ctx, t, s)
+	if secure != nil {
+		opts = append(opts, kgo.DialTLSConfig(secure))
+	}
+	return opts, err
+}
+
+// loginParts returns the TLS configuration or nil, and the client options for SASL.
+func loginParts(ctx context.Context, t TLSConfig, s SASLConfig) (secure *tls.Config, opts []kgo.Opt, err error) {
 	if err := checkLogin(&t, &s); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	if t.On() {
-		files, err := t.Load()
-		if err != nil {
-			return nil, usage("%w", err)
+		if secure, err = t.Load(); err != nil {
+			return nil, nil, usage("%w", err)
 		}
-		opts = append(opts, kgo.DialTLSConfig(files))
 	}
 	if s.Mechanism != "" {
 		m, err := s.Load(ctx, &t)
 		if errors.Is(err, login.ErrToken) {
-			return nil, fmt.Errorf("%w: %w", ErrUnreachable, err)
+			return nil, nil, fmt.Errorf("%w: %w", ErrUnreachable, err)
 		} else if err != nil {
-			return nil, usage("%w", err)
+			return nil, nil, usage("%w", err)
 		}
 		opts = append(opts, kgo.SASL(m))
 	}
-	return opts, nil
+	return secure, opts, nil
 }
 
 // checkLogin returns an error for the first invalid TLS or SASL setting, without reading any file.

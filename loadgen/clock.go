@@ -11,7 +11,9 @@ type clock struct {
 	base   time.Time
 	wall   time.Time // the start time without its monotonic reading; wall times are computed from it
 	manual *int64
-	ahead  atomic.Int64 // ns by which the wall clock was stepped since the start; see adjust
+	// portable makes the senders sleep with package time, which a simulated clock can replace; see package dialer.
+	portable bool
+	ahead    atomic.Int64 // ns by which the wall clock was stepped since the start; see adjust
 	// On an agent, shift is added to the time so that the clock agrees with the coordinator's. If the agent's wall
 	// clock is wrong, wallError is subtracted from the records' timestamps, which brokers check and use for retention.
 	shift     atomic.Int64

@@ -105,6 +105,12 @@ type Config struct {
 	// BacklogDrain is the share of the backlog that the consumers must read for it to count as drained; default 1.
 	BacklogDrain float64
 
+	// ConsumeOnly starts no producers. The consumers read what other clients write, from the current end of the topics.
+	ConsumeOnly bool
+	// FromStart makes the consumers of such a run begin at the start of the topics. The run ends once they have reached
+	// the offsets at which the topics ended, and has no default Duration.
+	FromStart bool
+
 	// Transactions makes every producer transactional. Throughput then counts only the records of committed
 	// transactions.
 	Transactions bool
@@ -159,7 +165,8 @@ type Config struct {
 	// default is 60 s, or half of Duration if that is less.
 	SteadyFor time.Duration
 
-	// UntilStopped makes the timed window last until the context of Run ends, which is then not an interruption.
+	// UntilStopped makes the timed window last until the context of Run ends, which is then not an interruption. With
+	// Events, the run follows topics that gain partitions or are created again.
 	UntilStopped bool
 
 	// System, if set, receives the load instead of a Kafka cluster. The field Brokers then only indicates where the
@@ -193,6 +200,12 @@ type Config struct {
 	// the topics' metadata about once a second. It also measures each broker; see Detail.Breakdown.
 	Events bool
 
+	// Faults run at their times in this process, and Detail.Faults describes their effects. They imply Events. Unless
+	// the retry backoff is set, the producers retry every 10 ms, so that their pauses do not lengthen an outage.
+	Faults []Fault
+	// Undo runs once, when the load stops sending or Run fails. The run then waits for its responses and verifies.
+	Undo []Fault
+
 	// Limits holds the SLO of a workload file. The run does not judge it.
 	Limits []string
 	// Notes are added to Detail.Notes.
@@ -205,7 +218,8 @@ type Config struct {
 	// Calls for one producer are serialised. It must not block.
 	Acked func(partition int32, service time.Duration)
 
-	// ProducerOpts, if set, is called for each producer, and returns further options for its client.
+	// ProducerOpts, if set, is called for each producer, and returns further options for its client. A dialer among
+	// them hides the errors of retried batches from the result.
 	ProducerOpts func() []kgo.Opt
 
 	// Marked, if set, is called when the timed window begins, and again after the last response.
@@ -220,6 +234,7 @@ type Config struct {
 
 	sizes      recordSizes // derived from Workload by setDefaults
 	fitsSpread bool        // Spread was not set
+	watches    bool        // Watch is set, on the coordinator if there are agents
 }
 
 // System is a system other than Kafka that a run can send records to; see Config.System. A partition is any ordered
@@ -279,7 +294,7 @@ func (c *Config) setDefaults() {
 	c.Topic = cmp.Or(c.Topic, "dyno-load")
 	c.Partitions = cmp.Or(c.Partitions, 8)
 	c.RF = cmp.Or(c.RF, 1)
-	if c.UntilStopped && c.Records == 0 {
+	if (c.UntilStopped || c.FromStart) && c.Records == 0 {
 		c.Duration = cmp.Or(c.Duration, forever)
 	}
 	if c.UntilSteady && c.Records == 0 {
@@ -308,6 +323,9 @@ func (c *Config) setDefaults() {
 	if c.ClosedLoop > 0 {
 		c.Producers = c.ClosedLoop
 	}
+	c.setConsumeOnlyDefaults()
+	c.setFaultDefaults()
+	c.watches = c.Watch != nil
 	if c.Transactions {
 		c.CommitEvery = cmp.Or(c.CommitEvery, commitEveryDefault)
 	}
@@ -369,7 +387,7 @@ func (c *Config) slots() int {
 	return min(max(c.BufferedBytesMax/max(c.sizes.buffer, 64), 16), slotsMax)
 }
 
-func (c *Config) measuresBrokers() bool { return c.Events && c.System == nil }
+func (c *Config) measuresBrokers() bool { return c.Events && c.System == nil && !c.ConsumeOnly }
 
 // consumes reports whether consumers read during the run.
 func (c *Config) consumes() bool { return c.Consumers > 0 || c.VerifyLive }
@@ -388,9 +406,11 @@ func (c *Config) consumerCount(partitions int) int {
 // readsEach returns how often the consumers that measure latency read each record.
 func (c *Config) readsEach() int64 { return int64(max(c.Groups, min(c.Consumers, 1))) }
 
-// mode returns how the run is paced: open, closed or saturating.
+// mode returns how the run is paced: open, closed, saturating, or not at all because it only consumes.
 func (c *Config) mode() string {
 	switch {
+	case c.ConsumeOnly:
+		return modeConsume
 	case c.ClosedLoop > 0:
 		return "closed"
 	case c.Rate > 0:
@@ -413,7 +433,7 @@ func (c *Config) effective() map[string]any {
 		m["records"] = c.Records
 	} else if c.UntilStopped {
 		m["until_stopped"] = true
-	} else {
+	} else if c.Duration < forever {
 		m["duration_ns"] = c.Duration
 	}
 	if c.Rate > 0 {
@@ -435,7 +455,7 @@ func (c *Config) effective() map[string]any {
 		"commit_every_ns": c.CommitEvery, "abort_share": c.AbortShare, "isolation": c.Isolation,
 		"tombstones": c.Tombstones, "client": c.Client, "read_topic": c.Pipeline.Topic,
 		"read_brokers": c.Pipeline.Brokers, "read_transformed": c.Pipeline.Transforms,
-		"weights": c.Workload.Weights, "header_bytes": c.Workload.HeaderBytes,
+		"weights": c.Workload.Weights, "header_bytes": c.Workload.HeaderBytes, "from_start": c.FromStart,
 	}
 	if s := c.Workload.Samples; s != nil {
 		optional["sample_values"], optional["sample_keys"] = len(s.values()), len(s.Keys)

@@ -249,7 +249,9 @@ func TestCompressibility(t *testing.T) {
 	for _, want := range []float64{0, 0.25, 0.5, 0.9} {
 		w := filled(Workload{Size: Size{Fixed: 4096}, Compressibility: want})
 		var raw []byte
-		for _, s := range newSlots(64, &w, 1, 0) {
+		slots := newSlots(64, &w, 1, 0)
+		for i := range slots {
+			s := &slots[i]
 			raw = append(raw, s.value...)
 		}
 		var gz bytes.Buffer

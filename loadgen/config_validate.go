@@ -26,7 +26,7 @@ func (c *Config) validate() error {
 		return usage("closed-loop %d: want 1 to %d clients", c.ClosedLoop, closedLoopMax)
 	case c.Rate > 0 && c.ClosedLoop > 0:
 		return usage("the settings rate and closed-loop exclude each other")
-	case c.ClosedLoop == 0 && (c.Producers < 1 || c.producersEach() > producersMax):
+	case c.ClosedLoop == 0 && (c.Producers < 1 && !c.ConsumeOnly || c.producersEach() > producersMax):
 		return usage("producers %d: want 1 to %d per process", c.Producers, producersMax)
 	case c.Consumers < 0 || c.Consumers > consumersMax:
 		return usage("consumers %d: want 0 to %d", c.Consumers, consumersMax)
@@ -67,7 +67,7 @@ func (c *Config) validate() error {
 func (c *Config) validateParts() error {
 	if err := cmp.Or(c.Workload.validate(), c.Profile.validate(), checkLogin(&c.TLS, &c.SASL), c.validateTopics(),
 		c.validateConsumers(), c.validateTransactions(), c.validateCompaction(), c.validateClient(),
-		c.validatePipeline(), c.validateShapes()); err != nil {
+		c.validatePipeline(), c.validateShapes(), c.validateFaults(), c.validateConsumeOnly()); err != nil {
 		return err
 	}
 	_, compresses := codecs[c.Compression]
@@ -81,7 +81,7 @@ func (c *Config) validateParts() error {
 		return usage("batch size %d: want %d to %d bytes", c.BatchBytes, batchBytesMin, 2*recordBytesMax)
 	case len(c.ClientID) > nameBytesMax:
 		return usage("the client id has %d bytes, more than the limit of %d", len(c.ClientID), nameBytesMax)
-	case c.Producers < len(c.Agents):
+	case c.Producers < len(c.Agents) && !c.ConsumeOnly:
 		return usage("%d producers cannot be split among %d agents: use at least one producer per agent", c.Producers,
 			len(c.Agents))
 	case len(c.Agents) > 0 && (c.System != nil || c.Acked != nil):

@@ -58,7 +58,8 @@ type groups struct {
 type groupMember struct {
 	*groups
 	cl          *kgo.Client
-	id          string
+	poller      poller
+	id, topic   string
 	row         positions
 	covered     []coverage // the group's row of groups.covered
 	rec         *recorder
@@ -88,9 +89,11 @@ func startGroups(l *load, from []int64) (*groups, error) {
 		group := int(number) / cfg.Consumers
 		m := &groupMember{groups: g, id: ids[group], row: g.next[group%cfg.Groups*len(from):][:len(from)],
 			covered: g.covered[group%cfg.Groups*len(from):], at: map[int32]int64{}, rec: recorders[i%len(recorders)]}
+		m.topic = l.layout.Names[group/cfg.Groups]
+		m.poller.each, m.poller.rack = cfg.Client.ProcessingTime, cfg.Client.Rack != ""
 		var err error
-		m.cl, err = kgo.NewClient(append(slices.Clip(opts), kgo.WithContext(requests), kgo.WithHooks(m),
-			kgo.ConsumerGroup(m.id), kgo.ConsumeTopics(l.layout.Names[group/cfg.Groups]),
+		m.cl, err = kgo.NewClient(append(slices.Clip(opts), kgo.WithContext(requests), kgo.WithHooks(m, &m.poller),
+			kgo.ConsumerGroup(m.id), kgo.ConsumeTopics(m.topic),
 			kgo.Balancers(kgo.RangeBalancer()), kgo.BlockRebalanceOnPoll(), kgo.AdjustFetchOffsetsFn(m.startOffsets),
 			kgo.OnPartitionsAssigned(m.assigned), kgo.OnPartitionsRevoked(m.commit), kgo.OnPartitionsLost(m.lost))...)
 		if err != nil {
@@ -189,7 +192,7 @@ func (m *groupMember) consume(ctx context.Context) {
 	l := m.load
 	for {
 		l.gate.pass(ctx)
-		fetches := m.cl.PollFetches(ctx)
+		fetches, startOver := m.poller.poll(ctx, m.cl)
 		if ctx.Err() != nil {
 			return
 		}
@@ -201,14 +204,17 @@ func (m *groupMember) consume(ctx context.Context) {
 				noteExpired(m.rec, from, &p)
 				l.measure(m.rec, p.Records, m.covered[index].pass(offsetRun{from, end}), now)
 				m.row[index].Store(max(m.row[index].Load(), end))
+				now += int64(len(p.Records)) * int64(m.poller.each)
 			}
 			if p.Err != nil {
 				m.failed(p.Err)
 			}
 		})
-		m.cl.AllowRebalance()
-		if fetches.Err() != nil && fetches.NumRecords() == 0 {
-			sleep.For(ctx, fetchRetryPause)
+		m.poller.work(ctx, fetches)
+		if m.cl.AllowRebalance(); startOver { // Only a new subscription makes the client forget its followers.
+			m.commit(ctx, m.cl, nil)
+			m.cl.PurgeTopicsFromConsuming(m.topic)
+			m.cl.AddConsumeTopics(m.topic)
 		}
 	}
 }
@@ -220,10 +226,6 @@ func (m *groupMember) moveTo(index int32, offset int64) (previous int64) {
 	previous, m.at[index] = m.at[index], offset
 	return previous
 }
-
-// fetchRetryPause is how long a member waits after a fetch that has returned only errors. A member cannot get past a
-// damaged batch, and would otherwise fetch that batch again and again at full speed.
-const fetchRetryPause = 20 * time.Millisecond
 
 // failed counts an error. If the member has not joined yet, an error that no retry can fix ends the run.
 func (m *groupMember) failed(err error) {

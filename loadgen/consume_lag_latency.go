@@ -33,23 +33,14 @@ func (s *session) awaitConsumers(ctx context.Context) []int64 {
 }
 
 // catchUp waits until the groups, or else the consumers without a group, have reached the given end offsets, for at
-// most Config.DrainTimeout. With a live verification or a backlog, the timeout restarts whenever the consumers advance,
-// unless ctx has ended.
+// most Config.DrainTimeout. With a live verification, a backlog or a processing time, the timeout restarts whenever
+// the consumers advance, unless ctx has ended.
 func (s *session) catchUp(ctx context.Context, ends []int64, groups bool) error {
 	poll := 5 * time.Millisecond * time.Duration(1+min(len(s.cfg.Agents), 20))
 	for since, before := time.Now(), int64(0); ; sleep.For(context.Background(), poll) {
-		var next []int64 // a group's partition can move between agents, so the highest position counts
-		err := ask(context.Background(), s.crew, positionsStep{groups}, func(_ *member, positions []int64) {
-			next = append(next, positions[len(next):]...)
-			for i, at := range positions {
-				next[i] = max(next[i], at)
-			}
-		})
-		var left int64
-		for i, at := range next {
-			left += max(0, ends[i%len(ends)]-at)
-		}
-		if left < before && (s.cfg.VerifyLive || s.cfg.Backlog > 0) && ctx.Err() == nil {
+		left, err := s.unreadOffsets(ends, groups)
+		if slow := s.cfg.Backlog > 0 || s.cfg.Client.ProcessingTime > 0; left < before && ctx.Err() == nil &&
+			(s.cfg.VerifyLive || slow) {
 			since = time.Now()
 		}
 		before = left
@@ -63,8 +54,28 @@ func (s *session) catchUp(ctx context.Context, ends []int64, groups bool) error 
 	}
 }
 
+// unreadOffsets returns how far the groups, or else the consumers without a group, are from the given end offsets.
+func (s *session) unreadOffsets(ends []int64, groups bool) (left int64, _ error) {
+	var next []int64 // a group's partition can move between agents, so the highest position counts
+	err := ask(context.Background(), s.crew, positionsStep{groups}, func(_ *member, positions []int64) {
+		next = append(next, positions[len(next):]...)
+		for i, at := range positions {
+			next[i] = max(next[i], at)
+		}
+	})
+	for i, at := range next {
+		left += max(0, ends[i%len(ends)]-at)
+	}
+	return left, err
+}
+
 // lag returns how many acknowledged records the consumers have yet to read, summed over all groups.
-func (s *session) lag() int64 { return max(0, s.cfg.readsEach()*s.readable()-s.tally.sum.Consumed) }
+func (s *session) lag() int64 {
+	if s.cfg.ConsumeOnly {
+		return s.offsetLag.Load()
+	}
+	return max(0, s.cfg.readsEach()*s.readable()-s.tally.sum.Consumed-s.earlier.unreadable)
+}
 
 // readable returns how many records each group is certain to find.
 func (s *session) readable() int64 {
@@ -75,13 +86,17 @@ func (s *session) readable() int64 {
 }
 
 // measure counts the run's records and records their end-to-end latencies. The records at the offsets in
-// seen have been consumed before.
+// seen have been consumed before. The consumer takes up the first record at the time now.
 func (l *load) measure(rec *recorder, records []*kgo.Record, seen offsetSet, now int64) {
 	timedFrom := l.timedFrom.Load()
 	rec.mu.Lock()
 	defer rec.mu.Unlock()
 	e := rec.active
-	for _, r := range records {
+	if l.cfg.ConsumeOnly {
+		l.measureForeign(e, records, seen, now)
+		return
+	}
+	for i, r := range records {
 		switch h := proof.Peek(r); {
 		case h.Run != l.run || r.Attrs.IsControl():
 		case seen.has(r.Offset):
@@ -90,8 +105,14 @@ func (l *load) measure(rec *recorder, records []*kgo.Record, seen offsetSet, now
 			e.Consumed++
 			// Between two agents, an error of the clocks can make a latency slightly negative. It then counts as 0.
 			if h.Intended >= timedFrom && h.Intended <= now+int64(time.Second) {
-				e.record(seriesE2E, now-h.Intended)
+				l.recordE2E(e, now, now+int64(i)*int64(l.cfg.Client.ProcessingTime)-h.Intended)
 			}
 		}
+	}
+}
+
+func (l *load) recordE2E(e *epoch, now, took int64) {
+	if e.record(seriesE2E, took); len(l.cfg.Faults) > 0 {
+		e.signs.Reads.Note(now, time.Duration(took))
 	}
 }

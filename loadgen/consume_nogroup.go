@@ -83,10 +83,12 @@ type consumers struct {
 // consumer is one Kafka client and the goroutine that polls it.
 type consumer struct {
 	*consumers
-	cl    *kgo.Client
-	opts  []kgo.Opt // in addition to target.readerOpts
-	rec   *recorder // records latencies; nil if the consumer only verifies
-	audit *auditor  // verifies records; nil without Config.VerifyLive
+	cl      *kgo.Client
+	poller  poller
+	indexes []int32   // the partitions to read
+	opts    []kgo.Opt // in addition to target.readerOpts
+	rec     *recorder // records latencies; nil if the consumer only verifies
+	audit   *auditor  // verifies records; nil without Config.VerifyLive
 }
 
 // directConsumers returns the number of consumers without a group in all processes together, and whether they measure
@@ -112,15 +114,17 @@ func startConsumers(l *load, from []int64) (*consumers, error) {
 	}
 	for i, id := range every(l.part.Index, l.part.Of, n) {
 		partitions := every(int(id), n, len(from))
-		c := &consumer{consumers: all}
+		c := &consumer{consumers: all, indexes: partitions, poller: poller{rack: l.cfg.Client.Rack != ""}}
 		if l.cfg.VerifyLive {
 			c.audit = newAuditor(l, partitions, from)
 		}
 		if measure {
 			c.rec, c.opts = recorders[i%len(recorders)], l.cfg.Client.fetchOpts()
+			c.poller.each = l.cfg.Client.ProcessingTime
 		} else {
 			c.opts = []kgo.Opt{kgo.FetchMinBytes(verifierFetchMin), kgo.FetchMaxWait(verifierFetchWait)}
 		}
+		c.opts = append(c.opts, kgo.WithHooks(&c.poller))
 		var err error
 		if c.cl, err = kgo.NewClient(append(l.readerOpts(partitions, from), c.opts...)...); err != nil {
 			all.close()
@@ -138,7 +142,7 @@ func (c *consumer) consume(ctx context.Context) {
 		if c.rec != nil {
 			c.load.gate.pass(ctx)
 		}
-		fetches := c.cl.PollFetches(ctx)
+		fetches, startOver := c.poller.poll(ctx, c.cl)
 		if ctx.Err() != nil {
 			return
 		}
@@ -151,6 +155,7 @@ func (c *consumer) consume(ctx context.Context) {
 				noteExpired(c.rec, c.next[index].Load(), &p)
 				c.checkJump(ctx, index, p.Records[0].Offset)
 				c.process(index, p.Records, now)
+				now += int64(len(p.Records)) * int64(c.poller.each)
 			}
 			if ours && errors.Is(p.Err, kerr.OffsetOutOfRange) {
 				outOfRange = append(outOfRange, index)
@@ -167,20 +172,23 @@ func (c *consumer) consume(ctx context.Context) {
 		if len(outOfRange) > 0 {
 			c.resume(ctx, outOfRange)
 		}
-		if wrongCRC {
-			c.ignoreCRCs()
+		if wrongCRC { // see load.readBack
+			c.opts = append(c.opts, kgo.DisableFetchCRCValidation())
+		}
+		if wrongCRC || startOver {
+			c.replaceClient()
 		}
 		if c.audit != nil {
 			c.audit.publish()
 		}
+		c.poller.work(ctx, fetches)
 	}
 }
 
-// ignoreCRCs replaces the client with one that does not check the CRCs of batches; see load.readBack.
-func (c *consumer) ignoreCRCs() {
+// replaceClient continues at the current positions with a new client.
+func (c *consumer) replaceClient() {
 	next := c.next.snapshot()
-	indexes := slices.DeleteFunc(slices.Clone(c.audit.indexes), func(i int32) bool { return next[i] == abandoned })
-	c.opts = append(c.opts, kgo.DisableFetchCRCValidation())
+	indexes := slices.DeleteFunc(slices.Clone(c.indexes), func(i int32) bool { return next[i] == abandoned })
 	cl, err := kgo.NewClient(append(c.load.readerOpts(indexes, next), c.opts...)...)
 	if err != nil {
 		c.load.fetchErr.Note(err)
@@ -292,7 +300,7 @@ func (c *consumer) moveTo(partition int32, to int64) {
 // checkEnds detects truncations that the consumer had not noticed when it stopped. A partition was truncated if its end
 // offset is now below an acknowledged record that the consumer has read.
 func (c *consumer) checkEnds(final, acknowledged []int64) {
-	for _, p := range c.audit.indexes {
+	for _, p := range c.indexes {
 		next := c.next[p].Load()
 		if read := min(next, acknowledged[p]); next != abandoned && read > final[p] {
 			c.audit.truncated(p, final[p], read-final[p])

@@ -79,20 +79,23 @@ func (s *slot) addCopy(header []byte) {
 	}
 }
 
-// pipe is the consumer of a pipeline's output. It owns one goroutine, for which the close method waits.
+// pipe is the consumer of a pipeline's output. It owns two goroutines, for which the close method waits.
 type pipe struct {
-	load   *load
-	topics *client.Topics
-	cl     *kgo.Client
-	rec    *recorder
-	cancel context.CancelFunc
-	wg     sync.WaitGroup
+	load    *load
+	topics  *client.Topics
+	listing sleep.Mutex // guards topics
+	cl      *kgo.Client
+	rec     *recorder
+	cancel  context.CancelFunc
+	wg      sync.WaitGroup
 
-	// The goroutine owns these fields until it ends.
+	// The consuming goroutine owns these fields until it ends.
 	audit   *auditor
 	highest map[route]uint64 // the highest sequence number that has arrived
 
 	received atomic.Int64 // different records of the run
+	gaps     atomic.Int64 // records that a later record of the same producer and partition has overtaken
+	polled   atomic.Int64 // all records
 	mu       sync.Mutex
 	next     map[int32]int64 // guarded by mu; the position in each partition of the output
 }
@@ -106,9 +109,19 @@ type route struct {
 	source, output int32
 }
 
+// topicIdentity tells topics apart, whatever the addresses of their clusters are.
+type topicIdentity struct {
+	Cluster, Name string
+	ID            [16]byte
+}
+
+func identityOf(t *client.Topics) topicIdentity {
+	return topicIdentity{t.Cluster, t.List[0].Name, t.List[0].ID}
+}
+
 // startPipe starts reading at the end of the output. If that topic does not exist yet, the consumer waits for it. The
 // second result is a note for the user, or "".
-func startPipe(ctx context.Context, l *load) (_ *pipe, note string, err error) {
+func startPipe(ctx context.Context, l *load, source topicIdentity) (_ *pipe, note string, err error) {
 	cfg, out := *l.cfg, &l.cfg.Pipeline
 	if len(out.Brokers) > 0 {
 		cfg.Brokers, cfg.TLS, cfg.SASL = out.Brokers, out.TLS, out.SASL
@@ -119,7 +132,7 @@ func startPipe(ctx context.Context, l *load) (_ *pipe, note string, err error) {
 		return nil, "", err
 	}
 	p := &pipe{load: l, rec: l.addRecorders(1, seriesE2E)[0], highest: map[route]uint64{},
-		next:  map[int32]int64{},
+		next: map[int32]int64{}, listing: sleep.NewMutex(),
 		audit: newAuditor(l, every(0, 1, l.layout.Len()), make([]int64, l.layout.Len()))}
 	if p.topics, err = client.NewTopics([]string{out.Topic}, t.shared, t.witness); err != nil {
 		return nil, "", usage("%w", err)
@@ -131,6 +144,9 @@ func startPipe(ctx context.Context, l *load) (_ *pipe, note string, err error) {
 	opts := append(t.fetchOpts(), kgo.ConsumeTopics(out.Topic), kgo.MetadataMaxAge(time.Second))
 	if errors.Is(err, client.ErrNoTopic) {
 		note, err = fmt.Sprintf("topic %s did not exist at the start", out.Topic), nil
+	} else if err == nil && identityOf(p.topics) == source {
+		err = usage("the brokers to read from belong to the same cluster, and %s is the topic to which the load "+
+			"writes: name the other side of the pipeline", out.Topic)
 	} else if err == nil {
 		t.layout = p.topics.Layout
 		opts = append(t.readerOpts(every(0, 1, len(ends)), ends), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
@@ -139,7 +155,6 @@ func startPipe(ctx context.Context, l *load) (_ *pipe, note string, err error) {
 		}
 	}
 	if err == nil {
-		t.witness.Quiet()
 		p.cl, err = kgo.NewClient(append(opts, cfg.Client.fetchOpts()...)...)
 	}
 	if err != nil {
@@ -149,11 +164,28 @@ func startPipe(ctx context.Context, l *load) (_ *pipe, note string, err error) {
 	running, cancel := context.WithCancel(context.Background())
 	p.cancel = cancel
 	p.wg.Go(func() { p.consume(running) })
+	if ends != nil { // A consumer of a whole topic finds new partitions by itself.
+		p.wg.Go(func() { p.followPartitions(running, out.Topic, len(ends)) })
+	}
 	return p, note, nil
+}
+
+// followPartitions makes the consumer also read the partitions that the output gains, until ctx ends.
+func (p *pipe) followPartitions(ctx context.Context, topic string, known int) {
+	for sleep.For(ctx, collectEvery) {
+		ends, _ := p.ends(ctx) // the consumer reports an outage
+		for ; known < len(ends); known++ {
+			p.cl.AddConsumePartitions(map[string]map[int32]kgo.Offset{topic: {int32(known): kgo.NewOffset().AtStart()}})
+		}
+	}
 }
 
 // ends lists the end offsets of the output.
 func (p *pipe) ends(ctx context.Context) ([]int64, error) {
+	if err := p.listing.LockUnless(ctx); err != nil {
+		return nil, err
+	}
+	defer p.listing.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, p.load.cfg.ConnectTimeout)
 	defer cancel()
 	if err := p.topics.Await(ctx, false); err != nil {
@@ -171,6 +203,7 @@ func (p *pipe) consume(ctx context.Context) {
 			return
 		}
 		now := p.load.clk.now()
+		p.polled.Add(int64(fetches.NumRecords()))
 		fetches.EachPartition(func(part kgo.FetchTopicPartition) {
 			if n := len(part.Records); n > 0 {
 				p.process(part.Records, now)
@@ -186,6 +219,7 @@ func (p *pipe) consume(ctx context.Context) {
 				p.cl.PauseFetchPartitions(map[string][]int32{part.Topic: {part.Partition}})
 			}
 		})
+		p.gaps.Store(p.audit.gaps)
 		if p.audit.publish(); fetches.NumRecords() == 0 {
 			sleep.For(ctx, fetchRetryPause)
 		}
@@ -223,7 +257,7 @@ func (p *pipe) process(records []*kgo.Record, now int64) {
 			continue
 		}
 		a.v.Read++
-		if a.sight(&source.seen[h.Producer], h.Seq, -1) == proof.Duplicate {
+		if a.sight(source, int(h.Producer), h.Seq, -1, h.Intended) == proof.Duplicate {
 			a.v.found(&a.v.Duplicated, "duplicated", o)
 			continue
 		}
@@ -235,7 +269,7 @@ func (p *pipe) process(records []*kgo.Record, now int64) {
 		}
 		p.received.Add(1)
 		if p.rec.active.Consumed++; h.Intended >= timedFrom {
-			p.rec.active.record(seriesE2E, now-h.Intended)
+			l.recordE2E(p.rec.active, now, now-h.Intended)
 		}
 	}
 }
@@ -250,16 +284,36 @@ func (p *pipe) close() {
 	}
 }
 
-// pipeStep waits until the given number of records has arrived, or until none has arrived for Pipeline.Timeout. It then
-// reads on to the current end of the output, to find the last duplicates.
-type pipeStep struct{ Records int64 }
+// busyTimeouts limits the wait for a pipeline that writes only other records, as a multiple of Pipeline.Timeout.
+const busyTimeouts = 10
+
+// pipeStep waits until the given number of records has arrived, or until none has arrived for Pipeline.Timeout. While
+// the last records are missing and the pipeline writes other records, it waits longer, because the pipeline may only be
+// behind. It then reads on to the current end of the output, to find the last duplicates. The reply is a pipeEnd.
+type pipeStep struct{ Records, Sent int64 }
+
+type pipeEnd struct {
+	Busy bool // the pipeline was still writing other records when the wait ended
+}
 
 func (s pipeStep) apply(ctx context.Context, l *load) (any, error) {
 	if l.pipe == nil {
 		return nil, nil
 	}
-	p := l.pipe
-	p.await(ctx, func() int64 { return s.Records - p.received.Load() })
+	p, busy := l.pipe, true
+	for waits := 0; busy && waits < busyTimeouts; waits++ {
+		var polled, received int64 = 0, -1
+		left := p.await(ctx, func() int64 {
+			if now := p.received.Load(); now != received {
+				polled, received = p.polled.Load(), now
+			}
+			return s.Records - received
+		})
+		busy = left > 0 && p.polled.Load() > polled && received+p.gaps.Load() < s.Sent && ctx.Err() == nil
+	}
+	if busy {
+		return pipeEnd{Busy: true}, nil
+	}
 	ends, err := p.ends(ctx)
 	if errors.Is(err, client.ErrNoTopic) {
 		return nil, nil
@@ -298,7 +352,8 @@ func (p *pipe) await(ctx context.Context, left func() int64) int64 {
 
 // awaitPipeline waits for the records that may be in the pipeline. A record that does not arrive counts as lost.
 func (s *session) awaitPipeline() {
-	s.behind = s.crew.tell(context.Background(), pipeStep{s.outcome.Possible})
+	s.behind = ask(context.Background(), s.crew, pipeStep{s.outcome.Possible, s.outcome.Sent},
+		func(_ *member, end pipeEnd) { s.pipeBusy = end.Busy })
 }
 
 // violation implements Result.Violation. A pipeline may deliver a record more than once or out of order.

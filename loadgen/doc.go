@@ -50,9 +50,9 @@
 // A record of the window that was never acknowledged (unsent, unknown or failed) still enters the response histogram.
 // Its value is a lower bound: the time from its intended time to the end of the window, or to its failure if that is
 // later. Such values are called censored, and are counted in Detail.Censored. In an interrupted run, the time of the
-// interruption replaces the end of the window. The service and delay histograms contain only acknowledged records. The
-// exception is a run without a schedule, in which the service histogram is the response histogram and so includes the
-// censored values.
+// interruption replaces the end of the window. In a window without a fixed end, a failed record counts with at least
+// the delivery timeout. The service and delay histograms contain only acknowledged records. The exception is a run
+// without a schedule, in which the service histogram is the response histogram and so includes the censored values.
 //
 // # Counts
 //
@@ -90,9 +90,10 @@
 //
 //	config*.go                the configuration and its rules
 //	client*.go                client options, TLS and SASL, and the user's fetch, group and retry settings
-//	workload*.go              the size and key distributions, the user's own records, and workload files
+//	workload*.go              sizes, keys, weights and rate curves, the user's own records, and workload files
 //	run*.go                   Run and the session; the warm-up and the drain; one process's senders (the type load)
-//	topics_create_delete.go   creating the run's topics, and deleting its topics and groups
+//	topics*.go                creating and deleting the run's topics, and following their changes
+//	faults.go                 the commands that run during a load, and their effects
 //	preflight*.go             the checks before anything is sent
 //	generator_capacity.go     measuring the generator's own maximum rate
 //	agent*.go                 the session's loads, the requests that it makes of them, and the agent's side
@@ -100,15 +101,16 @@
 //	consume*.go               reading during the run, through a pipeline or between fixed offsets; func Read; the lag
 //	throughput.go             the end offsets at the start and the end of the timed window, which give the throughput
 //	latency_histograms.go     histograms and counts
-//	persecond*.go             collecting each second's sample, keeping the series, and calling Config.Watch
+//	persecond*.go             each second's sample, the series, the waiting records, and Config.Watch
 //	prometheus_metrics.go     the metrics of a running load; progress.go prints its progress
 //	events_stalls.go          stalls and changes in the cluster
 //	clock.go, sleeper*.go     the run's clock, and sleeping until a record is due
-//	machine_resources.go      this machine's resource usage
+//	machine*.go               this machine's resource usage and pauses
 //	verify*.go                checking the records, transactions and keys that were read
 //	result*.go                building the result, its parts, its violations, its table, its JSON and its files
 //
 // The internal packages are login (TLS and SASL settings), client (topic administration and client diagnostics), proof
-// (the record header and the ledger of outcomes), timeline (the log of events), rpc (calls to an agent) and nullsink
-// (the fake broker that measures the generator's capacity).
+// (the record header and the ledger of outcomes), shape (size mixes, rate curves and weights), fault (running commands
+// and measuring their effects), timeline (the log of events), rpc (calls to an agent) and nullsink (the fake broker
+// that measures the generator's capacity).
 package loadgen

@@ -57,12 +57,16 @@ func (l *leadership) at(ns int64) int32 {
 	return l.leader
 }
 
-func newEvents(clk *clock, layout *client.Layout, leaders []int32) *events {
-	e := &events{clk: clk, layout: layout, log: timeline.NewLog(clk.now), errors: map[int32]int64{}}
+func newEvents(clk *clock) *events {
+	return &events{clk: clk, log: timeline.NewLog(clk.now), errors: map[int32]int64{}}
+}
+
+// follow sets the partitions of a round, and their leaders.
+func (e *events) follow(layout *client.Layout, leaders []int32) {
+	e.layout, e.leaders = layout, nil
 	for _, leader := range leaders {
 		e.leaders = append(e.leaders, leadership{leader: leader, epoch: -1})
 	}
-	return e
 }
 
 // add adds the entries of a process. It replaces a partition with the broker that led it when the producer last heard
@@ -92,8 +96,8 @@ func (e *events) note(kind timeline.Kind, from, to int64, broker int32, text str
 }
 
 // watch polls the metadata until ctx ends, and once more afterwards. It notes leader changes and absent brokers. It
-// ignores failed requests, because the clients report the same failures.
-func (e *events) watch(ctx context.Context, topics *client.Topics) {
+// ignores failed requests, because the clients report the same failures. It passes the topics' states to the callback.
+func (e *events) watch(ctx context.Context, topics *client.Topics, seen func([]client.State)) {
 	pause := collectEvery * time.Duration(1+e.layout.Len()/watchedPerSecond)
 	absentSince := map[int32]int64{} // every broker seen so far; 0 while it is present
 	for last := false; !last; sleep.For(ctx, pause) {
@@ -106,6 +110,7 @@ func (e *events) watch(ctx context.Context, topics *client.Topics) {
 		}
 		now := e.clk.now()
 		e.noteLeaders(states, now)
+		seen(states)
 		for broker, since := range absentSince {
 			if since != 0 {
 				e.note(timeline.Absent, since, now, broker, "", 0)

@@ -3,8 +3,11 @@ package loadgen
 import (
 	"fmt"
 	"sync"
+	"time"
 
 	hdr "github.com/HdrHistogram/hdrhistogram-go"
+
+	"dyno/loadgen/internal/fault"
 )
 
 // The histograms hold nanoseconds, and cover 1 us to 10 min with three significant digits. Each histogram takes about
@@ -34,6 +37,7 @@ func newHist() *hdr.Histogram { return hdr.New(histLow, histHigh, histDigits) }
 type epoch struct {
 	hist [seriesCount]*hdr.Histogram // nil for latencies that are not measured
 	counts
+	signs fault.Signs
 
 	brokers  brokerLoads
 	latest   *brokerLoad // the element of brokers that was used last, or nil
@@ -159,6 +163,11 @@ type interval struct {
 	E2E          *Quantiles `json:"e2e_ns"`
 	// Uncommitted counts the acknowledged records of the transactions that ended in this second without a commit.
 	Uncommitted int64 `json:"uncommitted,omitempty"`
+	// Waiting is like Response, but also counts the waiting records by their age. It is nil unless a record has been
+	// waiting for longer than any response took.
+	Waiting *Quantiles `json:"with_waiting_ns,omitempty"`
+	// Pause is the longest pause of the generator's machine; see MachinePauses.
+	Pause time.Duration `json:"machine_pause_ns,omitempty"`
 
 	encoded  [seriesCount][]byte // histograms as V2 payloads; nil if empty, or if they are in a spool
 	spooled  spooled
@@ -229,6 +238,7 @@ func gather(recorders []*recorder, scratch *histograms) *sample {
 			}
 		}
 		out.Counts.add(&e.counts)
+		out.Signs.Add(&e.signs)
 		out.Brokers.add(e.brokers)
 	}
 	return out
@@ -239,11 +249,19 @@ type tally struct {
 	scratch, total histograms
 	sum            counts
 	brokers        brokerLoads
+	pauses         ages // of the machines
 	history
+
+	// Like scratch, these fields describe the latest second.
+	waiting ages
+	oldest  time.Duration
+	blocked bool
+	live    *hdr.Histogram // see the withWaiting method
+	signs   fault.Signs
 }
 
 func newTally() *tally {
-	t := &tally{brokers: brokerLoads{}}
+	t := &tally{brokers: brokerLoads{}, pauses: ages{}}
 	t.total.clear()
 	return t
 }
@@ -251,8 +269,15 @@ func newTally() *tally {
 // merge adds samples to the totals, and returns them as one interval without its times.
 func (t *tally) merge(samples ...*sample) (iv interval, err error) {
 	t.scratch.clear()
+	t.waiting, t.oldest, t.blocked, t.signs = ages{}, 0, false, fault.Signs{}
 	var count counts
+	var pause time.Duration
 	for _, one := range samples {
+		t.waiting.add(one.Waiting.Ages)
+		t.oldest, t.blocked = max(t.oldest, one.Waiting.Oldest), t.blocked || one.Waiting.Blocked
+		t.signs.Add(&one.Signs)
+		t.pauses.add(one.Pauses)
+		pause = max(pause, one.Pauses.percentile(100))
 		for s, h := range one.Hists {
 			t.scratch[s].Merge(h.h)
 		}
@@ -264,7 +289,10 @@ func (t *tally) merge(samples ...*sample) (iv interval, err error) {
 		Acked: count.Acked, Failed: count.Failed, Unknown: count.Unknown, Consumed: count.Consumed,
 		Response: QuantilesOf(t.scratch[seriesResponse]), Service: QuantilesOf(t.scratch[seriesService]),
 		Delay: QuantilesOf(t.scratch[seriesDelay]), E2E: QuantilesOf(t.scratch[seriesE2E]),
-		Uncommitted: count.Uncommitted,
+		Uncommitted: count.Uncommitted, Pause: pause,
+	}
+	if t.live = t.withWaiting(); t.live != nil {
+		iv.Waiting = higher(iv.Response, QuantilesOf(t.live))
 	}
 	for s, h := range t.scratch {
 		if h.TotalCount() == 0 {

@@ -28,32 +28,37 @@ type collector struct {
 	stopped        atomic.Pointer[string] // the reason that Config.Watch gave
 	errs           client.Errors
 
-	tally           *tally
-	steered         steerStep // what the crew was last told
-	heard           int64     // the time of the last response
-	lagMax          int64
-	silence, unread wait // for Config.Watch
-	reachedSteady   bool
-	backlog         *backlog // nil without Config.Backlog
-	events          *events  // nil without Config.Events
+	tally         *tally
+	steered       steerStep // what the crew was last told
+	heard         int64     // the time of the last response
+	lagMax        int64
+	live          liveState
+	sampled       int64        // the end of the last interval
+	roundStart    int64        // when the schedule of the current round began
+	offsetLag     atomic.Int64 // the lag with Config.ConsumeOnly
+	change        atomic.Pointer[topicChange]
+	reachedSteady bool
+	backlog       *backlog // nil without Config.Backlog
+	events        *events  // nil without Config.Events
 }
 
 // collect gathers the crew's measurements once a second, and a last time when ctx ends.
 func (s *session) collect(ctx context.Context) error {
 	tick := time.NewTicker(collectEvery)
 	defer tick.Stop()
-	for from, over := s.start, false; !over; {
+	for over := false; !over; {
 		select {
 		case <-ctx.Done():
 			over = true
 		case <-tick.C:
 		}
 		now := s.clk.now()
-		if now <= from { // the load has not started, because the consumers are still connecting
+		if now <= s.sampled { // the load has not started, because the consumers are still connecting
 			continue
 		}
-		iv, err := s.sample(from, now)
+		iv, err := s.sample(s.sampled, now)
 		if err == nil {
+			s.measureFaults(iv)
 			s.watch(iv)
 			err = s.decide(iv)
 		}
@@ -64,7 +69,7 @@ func (s *session) collect(ctx context.Context) error {
 		if s.cfg.Progress != nil {
 			s.cfg.Progress(s.progress(iv))
 		}
-		from = now
+		s.sampled = now
 	}
 	return nil
 }
@@ -95,7 +100,22 @@ func (s *session) sample(from, to int64) (*interval, error) {
 			s.lagMax = max(s.lagMax, *iv.Lag)
 		}
 	}
+	s.live.advance(moment{to, s.tally.waiting, s.tally.sum.Consumed}, s.liveLag())
 	return &iv, s.tally.add(iv)
+}
+
+// liveLag is the lag, except while the consumers are paused on purpose.
+func (s *session) liveLag() int64 {
+	if s.backlog != nil && s.steered.Paused {
+		return 0
+	}
+	return s.lag()
+}
+
+// running reports whether the load was sending until the end of an interval.
+func (s *session) running(iv *interval) bool {
+	end := s.end.Load()
+	return s.sending.Err() == nil && !s.draining.Load() && (end == 0 || iv.EndNs <= end)
 }
 
 // decide steers or stops the load after an interval.
@@ -113,7 +133,6 @@ func (s *session) decide(iv *interval) error {
 		s.heard = now
 		return s.steer(next)
 	}
-	next.Listen = true
 	// If the cluster is silent, stop only a run that is limited by a record count. A run with a duration ends by
 	// itself, and the cluster may recover before then.
 	refused := totals.FirstRetried != "" && sum.Acked == 0 && now-s.start > int64(cfg.ConnectTimeout)
@@ -127,7 +146,7 @@ func (s *session) decide(iv *interval) error {
 
 // steer tells the crew about a change, if there is one.
 func (s *session) steer(next steerStep) error {
-	if next == s.steered && !next.Listen {
+	if next == s.steered {
 		return nil
 	}
 	s.steered = next
@@ -141,11 +160,14 @@ func (s *session) progress(iv *interval) Progress {
 		Acked: s.tally.sum.Acked, Rate: float64(iv.Acked) / float64(iv.EndNs-iv.StartNs) * 1e9, Lag: s.lag(),
 	}
 	end := s.end.Load()
-	if end > 0 && !s.cfg.UntilStopped {
+	if end > 0 && s.cfg.Duration < forever {
 		p.Of = max(s.cfg.Warmup+s.cfg.Duration, time.Duration(end-s.start))
 	}
-	if iv.Response != nil {
-		p.P99 = iv.Response.P99
+	if q := higher(iv.Response, iv.Waiting); q != nil {
+		p.P99 = q.P99
+	}
+	if s.cfg.ConsumeOnly {
+		p.Acked, p.Rate = s.tally.sum.Consumed, float64(iv.Consumed)/float64(iv.EndNs-iv.StartNs)*1e9
 	}
 	if s.sending.Err() != nil || s.draining.Load() || end > 0 && iv.EndNs > end {
 		p.Phase = "drain"

@@ -117,6 +117,7 @@ func (iv *interval) extend(next *interval) error {
 	iv.Sent, iv.Acked, iv.Failed = iv.Sent+next.Sent, iv.Acked+next.Acked, iv.Failed+next.Failed
 	iv.Unknown, iv.Consumed = iv.Unknown+next.Unknown, iv.Consumed+next.Consumed
 	iv.Backpressure, iv.Uncommitted = iv.Backpressure+next.Backpressure, iv.Uncommitted+next.Uncommitted
+	iv.Waiting, iv.Pause = higher(iv.Waiting, next.Waiting), max(iv.Pause, next.Pause)
 	if iv.Lag != nil && next.Lag != nil {
 		iv.Lag = new(max(*iv.Lag, *next.Lag))
 	}

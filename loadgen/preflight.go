@@ -48,7 +48,10 @@ func (s *session) preflight(ctx context.Context) error {
 		cfg.BatchBytes = max(cfg.BatchBytes, cfg.sizes.batch-batchRoom+batchHeaderBytes)
 	}
 	cfg.fitSpread(s.layout.Len())
-	s.notes = append(s.notes, cfg.shapeNotes(s.layout)...)
+	first := s.earlier.rounds == 0
+	if first {
+		s.notes = append(s.notes, cfg.shapeNotes(s.layout)...)
+	}
 	explicit := cfg.BatchBytes > 0
 	for i := range s.topics.List {
 		topic := &s.topics.List[i]
@@ -57,8 +60,13 @@ func (s *session) preflight(ctx context.Context) error {
 			configs = topicConfigs{"cleanup.policy": "delete"}
 			maps.Copy(configs, cfg.TopicConfigs)
 		}
-		err := cmp.Or(cfg.checkExisting(topic, configs), cfg.checkReadable(topic, configs),
-			cfg.checkCompacted(topic.Name, configs), cfg.fitBatches(topic.Name, configs, explicit))
+		err := cmp.Or(cfg.checkReadable(topic, configs), cfg.checkCompacted(topic.Name, configs))
+		if first {
+			err = cmp.Or(cfg.checkExisting(topic, configs), err)
+		}
+		if !cfg.ConsumeOnly {
+			err = cmp.Or(err, cfg.fitBatches(topic.Name, configs, explicit))
+		}
 		if err != nil {
 			return err
 		}
@@ -134,6 +142,9 @@ func (c *Config) fitSpread(partitions int) {
 	records := math.Inf(1) // of all producers in one sweep
 	if c.Rate > 0 {
 		records = c.Rate * min(cmp.Or(c.Duration/sweepsMin, sweepEvery), sweepEvery).Seconds()
+	}
+	if c.Rate > 0 && len(c.Faults) > 0 && c.Linger == 0 {
+		records = min(records, c.Rate*faultSweep.Seconds())
 	}
 	if c.Records > 0 {
 		records = min(records, float64(c.Records)/sweepsMin)

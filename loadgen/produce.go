@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"dyno/loadgen/internal/fault"
 	"dyno/loadgen/internal/proof"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -35,6 +36,7 @@ type window struct {
 	start, warmEnd int64
 	end            atomic.Int64 // 0 if Config.Records ends the run
 	records        int64        // number of records in the timed window, if Config.Records ends the run
+	faults         fault.Times
 }
 
 // grace returns how long a late sender may continue after the end of the timed window, in ns.
@@ -50,6 +52,15 @@ func (l *load) horizon(now int64) int64 {
 	return max(now, l.win.end.Load())
 }
 
+// failedAfter returns the response time that stands for a record that has failed now. If the window has no fixed end,
+// that time is at least the delivery timeout. A quick rejection would otherwise count as a fast response.
+func (l *load) failedAfter(intended, now int64) int64 {
+	if l.cfg.UntilStopped || l.win.end.Load() == 0 && !l.stopped.Load() {
+		return max(now-intended, int64(l.cfg.DeliveryTimeout))
+	}
+	return l.horizon(now) - intended
+}
+
 // producer holds the state of one sender: its client, its ledger of record outcomes, and its record buffers (slots).
 type producer struct {
 	load    *load
@@ -63,6 +74,7 @@ type producer struct {
 	ledger  *proof.Ledger
 	draws   *draws
 	rec     *recorder
+	watched bool // see Config.watched
 
 	// The producer writes to the topics [firstTopic, firstTopic+topics), whose partitions have the indexes
 	// [first, first+partitions). The other fields, the slots and the ledger number these partitions from 0.
@@ -93,7 +105,8 @@ type producer struct {
 	last int64         // time of the last acknowledgement; owned by the produce callbacks
 	// heard holds the time of the last outcome in each partition. It is nil without Config.Events. The produce
 	// callbacks own it.
-	heard []int64
+	heard   []int64
+	outages []fault.Partition // owned by the callbacks too; nil without Config.Faults
 	// served is owned by the callbacks too, and leaders by the sender. Both are nil unless the run measures brokers.
 	served  []partitionLoad
 	leaders []knownLeader
@@ -103,12 +116,13 @@ func newProducer(l *load, id int, rec *recorder) *producer {
 	cfg, roster := l.cfg, l.roster()
 	p := &producer{
 		load: l, id: uint32(id), rec: rec, ctx: context.Background(),
-		slots: newSlots(cfg.slots(), &cfg.Workload, cfg.Seed, uint64(id)),
-		draws: newDraws(&cfg.Workload, cfg.Seed, uint64(id)),
-		done:  make(chan struct{}),
-		step:  1,
-		room:  cfg.Spread,
-		every: int64(WakeEvery(cfg.Rate / float64(cfg.Producers))),
+		slots:   newSlots(cfg.slots(), &cfg.Workload, cfg.Seed, uint64(id)),
+		draws:   newDraws(&cfg.Workload, cfg.Seed, uint64(id)),
+		watched: cfg.watched(),
+		done:    make(chan struct{}),
+		step:    1,
+		room:    cfg.Spread,
+		every:   int64(WakeEvery(cfg.Rate / float64(cfg.Producers))),
 	}
 	p.firstTopic, p.topics = roster.topicsOf(id)
 	p.seat, p.seats = roster.seat(id), roster.writers(p.firstTopic)
@@ -122,6 +136,9 @@ func newProducer(l *load, id int, rec *recorder) *producer {
 	if l.router != nil {
 		p.picks = uint64(id) * 1_000_003
 		p.part = p.pickPartition()
+	}
+	if len(cfg.Faults) > 0 {
+		p.outages = make([]fault.Partition, p.partitions)
 	}
 	if cfg.Events {
 		p.heard = make([]int64, p.partitions)
@@ -164,7 +181,9 @@ func (p *producer) emit(s *slot, intended, now int64) {
 	if s.seq = p.ledger.Next(s.part); p.leaders != nil {
 		s.broker = p.leaderOf(s, now)
 	}
-	s.intended, s.sent = intended, now
+	if s.intended, s.sent = intended, now; p.watched {
+		s.waiting.Store(intended)
+	}
 	h := proof.Header{Run: l.run, Producer: p.id, Partition: uint32(s.rec.Partition), Seq: s.seq, Intended: intended,
 		Covered: s.covered}
 	h.Tag(s.rec.Timestamp.UnixMilli())

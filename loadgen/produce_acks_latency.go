@@ -13,6 +13,9 @@ import (
 // settle records the outcome of a record and returns the current time.
 func (p *producer) settle(s *slot, err error) int64 {
 	now := p.load.clk.now()
+	if p.watched {
+		s.waiting.Store(0)
+	}
 	fate := proof.Acked
 	if err != nil {
 		fate = fateOf(err)
@@ -28,7 +31,11 @@ func (p *producer) settle(s *slot, err error) int64 {
 	p.rec.mu.Lock()
 	e := p.rec.active
 	if fate != proof.Acked && s.intended >= p.load.win.warmEnd {
-		e.censor(p.load.horizon(now) - s.intended)
+		e.censor(p.load.failedAfter(s.intended, now))
+	}
+	if p.outages != nil {
+		p.outages[s.part].Note(&e.signs, p.load.win.faults, s.intended, s.sent+int64(p.load.cfg.Linger), now,
+			fate == proof.Acked)
 	}
 	if p.served != nil && s.intended >= p.load.win.warmEnd {
 		p.noteBroker(e, s, now, fate == proof.Acked)
@@ -87,7 +94,7 @@ func fateOf(err error) proof.Fate {
 // response time and there is no send delay. At acks 0 there are no responses to measure.
 func measuredSeries(cfg *Config) []series {
 	var which []series
-	if cfg.Acks != AcksNone {
+	if cfg.Acks != AcksNone && !cfg.ConsumeOnly {
 		which = append(which, seriesResponse)
 	}
 	if cfg.Rate > 0 {

@@ -25,6 +25,7 @@ type slot struct {
 	seq      uint64
 	intended int64
 	sent     int64
+	waiting  atomic.Int64             // intended until the outcome, and then 0; set only with producer.watched
 	promise  func(*kgo.Record, error) // created once, so that sending does not allocate
 }
 

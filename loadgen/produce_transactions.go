@@ -42,7 +42,7 @@ type transactor struct {
 	ctx    context.Context // its end stops all waiting for the cluster
 	cancel context.CancelFunc
 
-	mu      sync.Mutex // guards the fields down to pending, and is held while a transaction ends
+	mu      sleep.Mutex // guards the fields down to pending, and is held while a transaction ends
 	cl      *kgo.Client
 	number  uint64        // of the open or the next transaction
 	timer   *time.Timer   // ends the open transaction; nil if none is open
@@ -71,7 +71,8 @@ func (p *producer) transactionOpts() []kgo.Opt {
 
 // newTransactor takes over a producer's client, and extends the callbacks of the producer's record buffers.
 func newTransactor(p *producer, cl *kgo.Client) *transactor {
-	t := &transactor{p: p, cl: cl, rng: rand.New(rand.NewPCG(p.load.cfg.Seed, 0x74786e<<32|uint64(p.id))),
+	t := &transactor{p: p, cl: cl, mu: sleep.NewMutex(),
+		rng:  rand.New(rand.NewPCG(p.load.cfg.Seed, 0x74786e<<32|uint64(p.id))),
 		sent: make([]uint64, p.partitions), next: make([]uint64, p.partitions)}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	for i := range p.slots {

@@ -17,8 +17,8 @@ type Progress struct {
 	Sent    int64         `json:"sent"`
 	Acked   int64         `json:"acked"`
 	Rate    float64       `json:"acked_per_s"` // acknowledged records/s in the last interval
-	// P99 is the p99 response time of the last interval. It is 0 if none was measured, as in the warm-up. The progress
-	// output then shows null.
+	// P99 is the p99 response time of the last interval, in which waiting records count by their age. It is 0 if none
+	// was measured, as in the warm-up. The progress output then shows null.
 	P99 int64 `json:"response_p99_ns"`
 	Lag int64 `json:"lag,omitempty"` // acknowledged records that the live consumers have yet to read
 }
@@ -79,9 +79,9 @@ func (p *Progress) line() string {
 	case "verify":
 		return fmt.Sprintf("verify %d of %d", p.Acked, p.Sent)
 	case modeRead:
-		return fmt.Sprintf("read %d of %d  %9s msg/s", p.Acked, p.Sent, formatRate(p.Rate, 0))
+		return fmt.Sprintf("read %d of %d  %9s records/s", p.Acked, p.Sent, formatRate(p.Rate, 0))
 	}
-	line := fmt.Sprintf("%-7s %5.0fs  %9s msg/s", p.Phase, p.Elapsed.Round(time.Second).Seconds(),
+	line := fmt.Sprintf("%-7s %5.0fs  %9s records/s", p.Phase, p.Elapsed.Round(time.Second).Seconds(),
 		formatRate(p.Rate, 0))
 	if p.P99 > 0 {
 		line += "  p99 " + ms(p.P99)

@@ -81,7 +81,7 @@ var (
 	bytesDesc    = describe("acked_bytes_total", "Bytes of the keys and values of acknowledged records.")
 	consumedDesc = describe("consumed_records_total", "Records that the consumers received, summed over all groups.")
 	lagDesc      = describe("lag_records", "Acknowledged records that are unread, summed over all groups.")
-	silenceDesc  = describe("silence_seconds", "How long records have been waiting without any response.")
+	silenceDesc  = describe("silence_seconds", "The age of the oldest record without a response, in whole seconds.")
 	durationDesc = describe("duration_seconds", "Latencies of the records of the timed window.", "series")
 	verifiedDesc = describe("verified_records_total", "Intact records that the live verification has read.")
 	faultsDesc   = describe("faulty_records", "Records in which the live verification has found a fault so far.",
@@ -103,7 +103,7 @@ func (m *Metrics) Observe(sec *Second) {
 	const counter, gauge = prometheus.CounterValue, prometheus.GaugeValue
 	add(counter, sentDesc, totals.Sent)
 	add(counter, bytesDesc, sum.Bytes)
-	add(gauge, silenceDesc, int64(sec.Silence.Round(time.Second).Seconds()))
+	add(gauge, silenceDesc, int64(sec.Silence.Seconds()))
 	for outcome, n := range map[string]int64{"acked": sum.Acked, "failed": sum.Failed, "unknown": sum.Unknown} {
 		add(counter, outcomeDesc, n, outcome)
 	}

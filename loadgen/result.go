@@ -1,10 +1,15 @@
 package loadgen
 
 import (
+	"cmp"
+	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	hdr "github.com/HdrHistogram/hdrhistogram-go"
+
+	"dyno/internal/textfile"
 )
 
 const detailSchema = "dyno.load.detail/1"
@@ -26,7 +31,7 @@ type Result struct {
 // Detail holds the measurements that are not part of the stable Report.
 type Detail struct {
 	Schema string        `json:"schema"` // dyno.load.detail/1
-	Mode   string        `json:"mode"`   // open, closed, saturating, read
+	Mode   string        `json:"mode"`   // open, closed, saturating, read, consume
 	Config any           `json:"config"` // the effective configuration, without secrets
 	Window time.Duration `json:"window_ns"`
 	// Confirmed counts the acknowledged records of the timed window that the partitions' end offsets also account for.
@@ -71,13 +76,37 @@ type Detail struct {
 	Pipeline *PipelineResult `json:"pipeline,omitempty"`
 	// Breakdown is nil without Config.Events.
 	Breakdown *Breakdown `json:"breakdown,omitempty"`
-	// Notes says what was unusual about the cluster at the start, such as a broker that was down.
+	// Notes says what was unusual, such as a broker that was down at the start or a setting that was ignored.
 	Notes []string `json:"notes,omitempty"`
 	// Percentiles holds further quantiles of the response time and the end-to-end latency, in ns. A key is the name of
 	// the latency, "_", and one of the names that FurtherQuantiles returns.
 	Percentiles map[string]int64 `json:"percentiles_ns,omitempty"`
 	// Transactions is nil without Config.Transactions.
 	Transactions *Transactions `json:"transactions,omitempty"`
+	// Unstored counts the records that were written at acks 0, but never appeared in the topics.
+	Unstored int64 `json:"unstored,omitempty"`
+	// Faults describes Config.Faults in the order of their times, and then Config.Undo.
+	Faults []FaultResult `json:"faults,omitempty"`
+	// Cluster and Pauses are nil without Config.Events.
+	Cluster *Cluster       `json:"cluster,omitempty"`
+	Pauses  *MachinePauses `json:"machine_pauses,omitempty"`
+	// UnlikeJava names the defaults of the run's clients that differ from the defaults of Kafka's Java clients.
+	UnlikeJava []string `json:"unlike_java,omitempty"`
+}
+
+// Cluster identifies the cluster that was loaded.
+type Cluster struct {
+	ID      string   `json:"id"`
+	Brokers []string `json:"brokers"` // the addresses of the live brokers, in the order of their ids
+}
+
+// String names the cluster and its first brokers.
+func (c *Cluster) String() string {
+	brokers := strings.Join(c.Brokers[:min(len(c.Brokers), 3)], ", ")
+	if more := len(c.Brokers) - 3; more > 0 {
+		brokers += fmt.Sprintf(" and %d more", more)
+	}
+	return textfile.PrintableLine(fmt.Sprintf("%.80s at %.300s", cmp.Or(c.ID, "without an id"), brokers))
 }
 
 // Histogram returns the named histogram for the whole timed window. The names are response, service, delay and e2e. The

@@ -78,7 +78,7 @@ func (f *Fleet) write(w io.Writer, e2e bool) {
 	if f == nil {
 		return
 	}
-	fmt.Fprintln(w, "\nagent\tproducers\tconsumers\tmsg/s\tp99\tacked\tCPU\t")
+	fmt.Fprintln(w, "\nagent\tproducers\tconsumers\trecords/s\tp99\tacked\tCPU\t")
 	for _, a := range f.Agents {
 		p99, cpu, note := "-", fmt.Sprintf("%.2f s", a.ClientCPUS), ""
 		if a.Response != nil {

@@ -181,6 +181,9 @@ func (e *evidence) behind() string {
 
 // setBottleneck determines the bottleneck and stores it in r, whose other fields must already be set.
 func (s *session) setBottleneck(r *Result) {
+	if r.Saturated = BottleneckNone; s.cfg.ConsumeOnly {
+		return
+	}
 	lag, errs := s.outcome.Lag, fmt.Sprint(r.Detail.Errors)
 	e := evidence{
 		scheduled: s.scheduledRate(lag.Unsent), late: s.backlogDelay(r), throttled: r.Throttled,

@@ -25,6 +25,8 @@ type Breakdown struct {
 	Slowest []PartitionResult `json:"slowest_partitions"`
 	// IdlePartitions counts the partitions that got no record.
 	IdlePartitions int `json:"idle_partitions"`
+	// Unclear describes slow partitions whose cause could be either their leader or a follower. It is empty otherwise.
+	Unclear string `json:"unclear,omitempty"`
 }
 
 // BrokerResult is one broker's share of a run.
@@ -153,6 +155,9 @@ func (s *session) breakdown(r *Result) *Breakdown {
 		b.Brokers = append(b.Brokers, one)
 	}
 	b.findOutliers()
+	if s.cfg.Acks == AcksAll {
+		b.blameFollowers(s.replicaSets())
+	}
 	return b
 }
 
@@ -184,7 +189,7 @@ func (b *Breakdown) findOutliers() {
 				continue
 			}
 			slices.Sort(others)
-			own, usual := rule.of(one.Service), others[(len(others)-1)/2]
+			own, usual := rule.of(one.Service), others[len(others)/2]
 			if own >= rule.factor*usual && own-usual >= int64(rule.margin) {
 				one.Outlier = fmt.Sprintf("its %s is %s, against %s on the other brokers", rule.name, ms(own),
 					ms(usual))
@@ -213,6 +218,9 @@ func (b *Breakdown) Outliers() (list []string) {
 		if one := &b.Brokers[i]; one.Outlier != "" {
 			list = append(list, fmt.Sprintf("%s is slow: %s", one.Name(), one.Outlier))
 		}
+	}
+	if b.Unclear != "" {
+		list = append(list, b.Unclear)
 	}
 	return list
 }
@@ -260,7 +268,7 @@ func (b *Breakdown) write(w io.Writer) {
 	if b == nil || len(b.Brokers) < 2 {
 		return
 	}
-	fmt.Fprintln(w, "\nservice time of\tpartitions\tmsg/s\tp50\tp99\tmax\terrors")
+	fmt.Fprintln(w, "\nservice time of\tpartitions\trecords/s\tp50\tp99\tmax\terrors")
 	for i := range b.Brokers {
 		one, times := &b.Brokers[i], "-\t-\t-"
 		if q := one.Service; q != nil {

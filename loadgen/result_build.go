@@ -2,6 +2,8 @@ package loadgen
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 	"time"
 )
 
@@ -24,9 +26,13 @@ func (s *session) result(v *Verification) *Result {
 		Window:   window, Confirmed: s.confirmed(), After: sum.After, Censored: sum.Censored, Overflow: sum.Overflow,
 		Backpressure: totals.Full, Unsent: lag.Unsent, Late: lag.Late, Errors: s.errors(totals), Verification: v,
 	}
-	if window > 0 && sum.Acked > 0 {
+	records := sum.Acked
+	if cfg.ConsumeOnly {
+		records = sum.Consumed
+	}
+	if r.Detail.Unstored = s.unstored(); window > 0 && records > 0 {
 		r.MsgsPerS = float64(r.Detail.Confirmed) / window.Seconds()
-		r.BytesPerS = r.MsgsPerS * float64(sum.Bytes) / float64(sum.Acked)
+		r.BytesPerS = r.MsgsPerS * float64(sum.Bytes) / float64(records)
 	}
 	s.setLatencies(r)
 	if n := sum.Transactions; cfg.Transactions {
@@ -43,12 +49,9 @@ func (s *session) result(v *Verification) *Result {
 	if cfg.Consumers > 0 { // report the live consumers' count instead of the verifier's
 		r.Detail.Live, r.Consumed = &sum.Consumed, &sum.Consumed
 		r.Detail.Consumption = &Consumption{Groups: cfg.Groups, LagMax: s.lagMax, Redelivered: sum.Redelivered,
-			Pauses: sum.Pauses, PauseMax: time.Duration(sum.PauseMax), Backlog: s.backlog.result()}
+			Pauses: sum.Pauses, PauseMax: time.Duration(sum.PauseMax), Backlog: s.backlog.result(), Unread: s.lag()}
 	}
-	if cfg.Events {
-		r.Detail.Begun = r.begun
-		r.Detail.Events, r.Detail.EventsDropped = s.events.result(s.start)
-	}
+	s.describeSetting(r)
 	if cfg.piped() {
 		r.Detail.Pipeline = &PipelineResult{cfg.Pipeline.Topic, cfg.Pipeline.Timeout}
 	}
@@ -64,6 +67,19 @@ func (s *session) result(v *Verification) *Result {
 	s.setBottleneck(r)
 	s.testSteadiness(r)
 	return r
+}
+
+// describeSetting adds the cluster, the clients and the machine to a result.
+func (s *session) describeSetting(r *Result) {
+	if !s.cfg.Events || s.topics == nil {
+		return
+	}
+	d := &r.Detail
+	d.Cluster, d.UnlikeJava = &Cluster{ID: s.topics.Cluster}, s.cfg.unlikeJava()
+	for _, id := range slices.Sorted(maps.Keys(s.topics.Brokers)) {
+		d.Cluster.Brokers = append(d.Cluster.Brokers, s.topics.Brokers[id])
+	}
+	d.Pauses = machinePauses(s.tally.pauses, r.Response)
 }
 
 // window returns the length of the timed window, which ends with the last acknowledgement. In an open loop, the usual
@@ -91,7 +107,8 @@ func (s *session) setLatencies(r *Result) {
 	}
 	r.Response, r.Service = QuantilesOf(r.hists[seriesResponse]), QuantilesOf(r.hists[seriesService])
 	r.Delay = QuantilesOf(r.hists[seriesDelay])
-	if s.cfg.Consumers > 0 && s.lag() == 0 { // missing records would make the latency look too low
+	// Missing records would make the latency look too low.
+	if s.cfg.Consumers > 0 && (s.lag() == 0 || s.cfg.ConsumeOnly) {
 		r.E2E = QuantilesOf(r.hists[seriesE2E])
 	}
 	r.Detail.Percentiles = map[string]int64{}
@@ -106,7 +123,7 @@ func (s *session) setLatencies(r *Result) {
 
 // capacity returns the total rate at which the first process would reach its own maximum rate, or 0 if it is unknown.
 func (s *session) capacity() (least float64) {
-	if s.cfg.Capacity > 0 {
+	if s.cfg.Capacity > 0 || s.cfg.ConsumeOnly {
 		return s.cfg.Capacity
 	}
 	for i, m := range s.crew.members {
@@ -124,7 +141,8 @@ func (s *session) errors(t totals) map[string]int64 {
 	own, _ := s.errs.Snapshot()
 	all = addCounts(all, "", own)
 	// A live verification reports missing records itself, unless they are missing in a group.
-	if s.lag() > 0 && (!s.cfg.VerifyLive || s.cfg.Groups > 0) && s.crew.failure() == nil {
+	if s.lag() > 0 && (!s.cfg.VerifyLive || s.cfg.Groups > 0) && s.crew.failure() == nil &&
+		!s.cfg.ConsumeOnly {
 		what := "stalled"
 		if s.unfinished == nil {
 			what = "missed records"

@@ -12,6 +12,8 @@ type Consumption struct {
 	// LagMax is the highest number of acknowledged records that were unread, summed over all groups. It is sampled once
 	// a second.
 	LagMax int64 `json:"lag_max"`
+	// Unread is the lag at the end of the run.
+	Unread int64 `json:"unread,omitempty"`
 	// Redelivered counts the records that a group received again after a rebalance.
 	Redelivered int64 `json:"redelivered"`
 	// Pauses counts how often a member stopped consuming for a rebalance, and PauseMax is the longest such pause.
@@ -47,7 +49,7 @@ func (c *Consumption) write(w io.Writer) {
 		if !b.Drained {
 			outcome = "NOT drained after"
 		}
-		fmt.Fprintf(w, "backlog\t%d records built up in %.0f s, %s %.0f s at %s msg/s\n", b.Records, b.Build.Seconds(),
-			outcome, b.Drain.Seconds(), formatRate(b.ReadPerS, 0))
+		fmt.Fprintf(w, "backlog\t%d records built up in %.0f s, %s %.0f s at %s records/s\n", b.Records,
+			b.Build.Seconds(), outcome, b.Drain.Seconds(), formatRate(b.ReadPerS, 0))
 	}
 }

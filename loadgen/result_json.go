@@ -63,8 +63,11 @@ func (r *Result) document() any {
 		Notes        []string         `json:"notes,omitempty"`
 		Stopped      string           `json:"stopped,omitempty"`
 		Pipeline     *PipelineResult  `json:"pipeline,omitempty"`
+		Faults       []FaultResult    `json:"faults,omitempty"`
+		Cluster      *Cluster         `json:"cluster,omitempty"`
+		Pauses       *MachinePauses   `json:"machine_pauses,omitempty"`
 	}{&r.Report, addCounts(map[string]int64{}, "", d.Errors), d.Interrupted, d.Failure, d.Consumption, d.Fleet,
-		d.Transactions, v, d.Breakdown, d.Notes, d.Stopped, d.Pipeline}
+		d.Transactions, v, d.Breakdown, d.Notes, d.Stopped, d.Pipeline, d.Faults, d.Cluster, d.Pauses}
 }
 
 // JSON returns the object that `dyno load --json` prints, with a final newline.

@@ -95,8 +95,8 @@ func (s seconds) rates() []float64 {
 func (s seconds) latencies(quantile func(*Quantiles) int64) []float64 {
 	var values []float64
 	for i := range s {
-		for s[i].Response != nil && len(values) <= i {
-			values = append(values, float64(quantile(s[i].Response))+latencyFloor)
+		for q := higher(s[i].Response, s[i].Waiting); q != nil && len(values) <= i; {
+			values = append(values, float64(quantile(q))+latencyFloor)
 		}
 	}
 	for len(values) > 0 && len(values) < len(s) {
@@ -219,7 +219,7 @@ func (s *session) testSteadiness(r *Result) {
 	if s.cfg.UntilSteady {
 		r.SteadyReached = new(s.reachedSteady)
 	}
-	r.varies = !s.cfg.levelSchedule()
+	r.varies = !s.cfg.levelSchedule() || s.cfg.ConsumeOnly
 	if r.varies {
 		return
 	}
@@ -243,7 +243,7 @@ func (r *Result) writeSteadiness(w io.Writer) {
 	default:
 		fmt.Fprintln(w, "steady\tnot steady: the figures of the whole window mix different phases")
 		latency := func(ns float64) string { return formatRate(ns/1e6, 0) }
-		writePhases(w, "throughput", "msg/s", r.Steadiness.Throughput,
+		writePhases(w, "throughput", "records/s", r.Steadiness.Throughput,
 			func(v float64) string { return formatRate(v, 0) })
 		writePhases(w, "response p50", "ms", r.Steadiness.P50, latency)
 		writePhases(w, "response p99", "ms", r.Steadiness.P99, latency)
@@ -287,7 +287,8 @@ func (r *Result) writeStable(w io.Writer) {
 		fmt.Fprintln(w, "last stable phase\tnone: run longer, for example with --until-steady")
 		return
 	}
-	fmt.Fprintf(w, "last stable phase\t%s msg/s, %s MB/s", formatRate(p.MsgsPerS, 0), formatRate(p.BytesPerS/1e6, 1))
+	fmt.Fprintf(w, "last stable phase\t%s records/s, %s MB/s", formatRate(p.MsgsPerS, 0),
+		formatRate(p.BytesPerS/1e6, 1))
 	if p.Response != nil {
 		fmt.Fprintf(w, ", p99 %s", ms(p.Response.P99))
 	}

@@ -81,8 +81,9 @@ func wantText(t *testing.T, r *loadgen.Result, parts ...string) {
 
 func TestCliffIsReported(t *testing.T) {
 	r := runPaced(t, loadgen.Config{Warmup: 5 * time.Second, Duration: 40 * time.Second}, cliffAt(20))
-	wantText(t, r, "not steady", "throughput 0 s to 15 s: level at 60 msg/s 15 s to 40 s: shifts from 60 to 20 msg/s",
-		"response p99 0 s to 15 s: level at 16.7 ms", "last stable phase 20 msg/s", "(15 s to 40 s)",
+	wantText(t, r, "not steady",
+		"throughput 0 s to 15 s: level at 60 records/s 15 s to 40 s: shifts from 60 to 20 records/s",
+		"response p99 0 s to 15 s: level at 16.7 ms", "last stable phase 20 records/s", "(15 s to 40 s)",
 		`"steady":false`, `"final":true`, `"steady_reached":null`)
 	if p := r.Steadiness.Stable; math.Abs(float64(p.Response.P50)-50e6) > 1e6 || len(r.Rates()) != 40 {
 		t.Errorf("the stable phase has the response times %+v; %d rates", p.Response, len(r.Rates()))
@@ -105,9 +106,9 @@ func TestUntilSteady(t *testing.T) {
 		"a level load": {loadgen.Config{Duration: 40 * time.Second}, cliffAt(100), 20,
 			[]string{`"steady":true`, `"steady_reached":true`}},
 		"the default outlasts a burst": {loadgen.Config{}, cliffAt(30), 90,
-			[]string{"last stable phase 20 msg/s", "reached: level for the last 60 s"}},
+			[]string{"last stable phase 20 records/s", "reached: level for the last 60 s"}},
 		"a cliff that has just begun": {loadgen.Config{SteadyFor: 15 * time.Second}, cliffAt(13), 28,
-			[]string{"last stable phase 20 msg/s"}},
+			[]string{"last stable phase 20 records/s"}},
 		"a load that never settles": {loadgen.Config{Duration: 50 * time.Second},
 			func(second float64) float64 { return 100 * math.Exp(-second/40) }, 50,
 			[]string{"drifts from", "last stable phase none", "never reached in 50 s", `"steady_reached":false`}},

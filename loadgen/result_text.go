@@ -2,11 +2,13 @@ package loadgen
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"io"
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 	"text/tabwriter"
 	"time"
 
@@ -17,9 +19,15 @@ import (
 func (r *Result) WriteText(w io.Writer) error {
 	var b bytes.Buffer
 	t := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
-	if r.Detail.Mode == modeRead {
+	if c := r.Detail.Cluster; c != nil {
+		fmt.Fprintf(t, "cluster\t%s\n", c)
+	}
+	switch r.Detail.Mode {
+	case modeRead:
 		r.writeRead(t)
-	} else {
+	case modeConsume:
+		r.writeConsumed(t)
+	default:
 		r.writeLoad(t)
 	}
 	if err := t.Flush(); err != nil {
@@ -33,11 +41,11 @@ func (r *Result) writeLoad(w io.Writer) {
 	d := &r.Detail
 	fmt.Fprintf(w, "mode\t%s, acks %s, %d partitions, window %v\n", d.Mode, r.acks, d.Partitions,
 		d.Window.Round(time.Millisecond))
-	confirmed, commit := "confirmed by the end offsets", (*Quantiles)(nil)
+	confirmed := "confirmed by the end offsets"
 	if d.Transactions != nil {
-		confirmed, commit = "committed", d.Transactions.Commit
+		confirmed = "committed"
 	}
-	fmt.Fprintf(w, "throughput\t%s msg/s, %s MB/s (%d records %s)\n",
+	fmt.Fprintf(w, "throughput\t%s records/s, %s MB/s (%d records %s)\n",
 		formatRate(r.MsgsPerS, 0), formatRate(r.BytesPerS/1e6, 1), d.Confirmed, confirmed)
 	r.writeStable(w)
 	r.writeSteadiness(w)
@@ -58,8 +66,18 @@ func (r *Result) writeLoad(w io.Writer) {
 	}
 	r.writeCPU(w, d.Confirmed)
 	r.writeLimits(w)
+	r.writeFindings(w)
+}
+
+// writeFindings writes the events and the notes, and then the tables of latencies, faults, brokers and agents.
+func (r *Result) writeFindings(w io.Writer) {
+	d := &r.Detail
+	commit := cmp.Or(d.Transactions, new(Transactions)).Commit
 	writeEvents(w, d.Events)
 	d.Breakdown.writeFindings(w)
+	if len(d.UnlikeJava) > 0 {
+		fmt.Fprintf(w, "unlike Java\t%s\n", strings.Join(d.UnlikeJava, ", "))
+	}
 	for _, note := range d.Notes {
 		fmt.Fprintf(w, "note\t%s\n", textfile.PrintableLine(note))
 	}
@@ -69,7 +87,9 @@ func (r *Result) writeLoad(w io.Writer) {
 	if d.Failure != "" {
 		fmt.Fprintf(w, "failed\t%s\n", textfile.PrintableLine(d.Failure))
 	}
-	fmt.Fprintln(w, "\nlatency\tp50\tp90\tp99\tp99.9\tmax")
+	if d.Mode != modeConsume || r.E2E != nil {
+		fmt.Fprintln(w, "\nlatency\tp50\tp90\tp99\tp99.9\tmax")
+	}
 	names := append(seriesNames[:], "commit")
 	for i, q := range []*Quantiles{r.Response, r.Service, r.Delay, r.E2E, commit} {
 		if q != nil {
@@ -77,6 +97,10 @@ func (r *Result) writeLoad(w io.Writer) {
 				ms(q.Max))
 		}
 	}
+	if text := d.Pauses.String(); text != "" {
+		fmt.Fprintf(w, "Note: %s.\n", text)
+	}
+	writeFaults(w, d.Faults)
 	d.Breakdown.write(w)
 	d.Fleet.write(w, r.E2E != nil)
 }
@@ -85,7 +109,7 @@ func (r *Result) writeLoad(w io.Writer) {
 func (r *Result) writeRead(w io.Writer) {
 	d, v := &r.Detail, r.Detail.Verification
 	fmt.Fprintf(w, "mode\t%s, %d partitions, for %v\n", d.Mode, d.Partitions, d.Window.Round(time.Millisecond))
-	fmt.Fprintf(w, "throughput\t%s msg/s, %s MB/s\n", formatRate(r.MsgsPerS, 0), formatRate(r.BytesPerS/1e6, 1))
+	fmt.Fprintf(w, "throughput\t%s records/s, %s MB/s\n", formatRate(r.MsgsPerS, 0), formatRate(r.BytesPerS/1e6, 1))
 	fmt.Fprintf(w, "records\t%d read of %d offsets; %d corrupted\n", *r.Consumed, d.Confirmed, v.Corrupted)
 	writeOffences(w, v)
 	if v.Undecodable > 0 {
@@ -165,7 +189,7 @@ func (r *Result) writeLimits(w io.Writer) {
 		fmt.Fprintf(w, "throttled\t%v, by a cluster quota\n", r.Throttled.Round(time.Millisecond))
 	}
 	if d.Capacity > 0 {
-		fmt.Fprintf(w, "generator\t%.0f msg/s against a null sink\n", d.Capacity)
+		fmt.Fprintf(w, "generator\t%.0f records/s against a null sink\n", d.Capacity)
 	}
 	if d.Backpressure > 0 {
 		fmt.Fprintf(w, "backpressure\ta sender found no free record buffer %d times\n", d.Backpressure)

@@ -37,6 +37,11 @@ func (r *Result) Incomplete() string {
 	if v := r.Detail.Verification; v != nil && v.Compacted > 0 {
 		return fmt.Sprintf("%d records not checked: they are gone, and the topic may be compacted, but its configs "+
 			"cannot be read without the right DescribeConfigs", v.Unchecked)
+	} else if v != nil && v.Pending > 0 && r.Detail.Pipeline != nil {
+		return fmt.Sprintf("%d records not checked: they had not arrived, but the pipeline was still writing other "+
+			"records; raise --read-timeout", v.Unchecked)
+	} else if v != nil && v.Pending > 0 {
+		return fmt.Sprintf("%d records not checked: their topic was deleted before the consumer read them", v.Unchecked)
 	} else if v != nil && v.Unchecked > 0 {
 		return fmt.Sprintf("%d records not checked: retention deleted them before the consumer read them", v.Unchecked)
 	}

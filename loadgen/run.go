@@ -8,7 +8,9 @@ import (
 	"slices"
 	"time"
 
+	"dyno/internal/dialer"
 	"dyno/loadgen/internal/client"
+	"dyno/loadgen/internal/fault"
 	"dyno/loadgen/internal/timeline"
 )
 
@@ -27,11 +29,17 @@ type session struct {
 	notes []string // for Detail.Notes
 	crew  *crew
 	collector
+	earlier earlierRounds
 
-	first   []int64 // end offsets before anything was sent; for Read, the log start offsets
-	warm    mark    // offsets and counters at the start of the timed window
-	outcome outcome // of all producers
-	behind  error   // why the live consumers did not reach the end offsets
+	faults     *fault.Runner
+	faultTimes fault.Times
+	meter      *fault.Meter // nil without Config.Faults; the collector goroutine owns it
+
+	first    []int64 // end offsets before anything was sent; for Read, the log start offsets
+	warm     mark    // offsets and counters at the start of the timed window
+	outcome  outcome // of all producers
+	pipeBusy bool    // the output of a pipeline was still growing when the wait for it ended
+	behind   error   // why the live consumers did not reach the end offsets
 	// unfinished is like behind, but includes the groups. passedOver counts the offsets that the groups have skipped.
 	unfinished error
 	passedOver int64
@@ -45,6 +53,8 @@ type session struct {
 
 func newSession(cfg Config) *session {
 	s := &session{target: target{cfg: &cfg, witness: client.NewWitness()}, clk: newClock(), run: rand.Uint64(), io: -1}
+	cfg.setDefaults()
+	s.faults = fault.NewRunner(cfg.Faults, cfg.Undo)
 	if s.notes = slices.Clone(cfg.Notes); cfg.Events {
 		s.witness.Events = timeline.NewLog(s.clk.now)
 	}
@@ -70,31 +80,24 @@ func Run(ctx context.Context, cfg Config) (r *Result, err error) {
 	ctx, abort := context.WithCancel(ctx)
 	defer abort()
 	s := newSession(cfg)
+	s.clk.portable = dialer.Replaced(ctx)
 	s.crew = newCrew(s, abort)
 	defer s.close()
-	defer func() { err = s.cleanUp(context.WithoutCancel(ctx), r, err) }()
-	for _, step := range []func(context.Context) error{s.open, s.awaitFailover, s.preflight, s.prepare,
-		s.startConsumers} {
-		err := step(ctx)
-		if lost := s.crew.failure(); lost != nil {
-			return nil, lost
-		} else if err != nil && errors.Is(ctx.Err(), context.Canceled) {
-			return nil, interruptedSetup{err}
-		} else if err != nil {
-			return nil, err
-		}
+	defer func() {
+		s.faults.Finish()
+		err = s.cleanUp(context.WithoutCancel(ctx), r, err)
+	}()
+	if err := s.setUp(ctx, s.open, s.awaitFailover, s.preflight, s.prepare, s.startConsumers); err != nil {
+		return nil, err
 	}
-	if err = s.drive(ctx); err == nil {
-		err = s.settle()
+	if r, err = s.rounds(ctx); r == nil {
+		return nil, err
 	}
-	if err != nil {
-		return nil, errors.Join(s.crew.failure(), err)
+	r.Detail.Faults = s.faultResults(r.Detail.Verification)
+	if s.cfg.Events {
+		r.Detail.Begun = r.begun
+		r.Detail.Events, r.Detail.EventsDropped = s.events.result(s.start)
 	}
-	var v *Verification
-	if err = s.endErr; err == nil && s.crew.failure() == nil {
-		v, err = s.verify(ctx)
-	}
-	r = s.result(v)
 	if lost := s.crew.failure(); lost != nil {
 		r.Detail.Failure = lost.Error()
 		return r, lost
@@ -105,6 +108,61 @@ func Run(ctx context.Context, cfg Config) (r *Result, err error) {
 	}
 	return r, err
 }
+
+// setUp takes the steps in turn, until one fails.
+func (s *session) setUp(ctx context.Context, steps ...func(context.Context) error) error {
+	for _, step := range steps {
+		err := step(ctx)
+		if lost := s.crew.failure(); lost != nil {
+			return lost
+		} else if err != nil && errors.Is(ctx.Err(), context.Canceled) {
+			return interruptedSetup{err}
+		} else if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// rounds sends and verifies the load. There is one round, unless a load without an end follows a change of its topics.
+func (s *session) rounds(ctx context.Context) (r *Result, err error) {
+	for {
+		if err = s.drive(ctx); err == nil {
+			err = s.settle()
+		}
+		if err != nil {
+			return r, errors.Join(s.crew.failure(), err)
+		}
+		var v *Verification
+		if err = s.endErr; err == nil && s.crew.failure() == nil {
+			v, err = s.verify(ctx)
+		}
+		change := s.topicChange()
+		if s.gone() {
+			s.earlier.unreadable += s.lag()
+		}
+		if change.what != "" && len(s.notes) < notesMax {
+			s.notes = append(s.notes, change.what+" during the run")
+		}
+		r = s.result(v)
+		switch {
+		case s.gone() && !change.back && ctx.Err() == nil && s.stopped.Load() == nil:
+			return r, client.Refusal(fmt.Errorf("%s, and did not return within %v", change.what, missingMax))
+		case s.cfg.ConsumeOnly && s.unfinished != nil:
+			return r, s.unfinished
+		case err != nil || s.crew.failure() != nil || !s.renews(ctx):
+			return r, err
+		}
+		if err := s.renew(ctx, v); err != nil && ctx.Err() == nil {
+			return r, fmt.Errorf("%s, and the load failed to resume: %w", change.what, err)
+		} else if err != nil {
+			return r, nil
+		}
+	}
+}
+
+// notesMax limits the notes of a load whose topics keep changing.
+const notesMax = 50
 
 // interruptedSetup is the error of a run that was interrupted before it sent a record. It matches both ErrInterrupted
 // and the error of the cancelled step, but its text does not blame the cluster.
@@ -126,29 +184,37 @@ func (s *session) close() {
 	}
 }
 
-// prepare hands the plan to the crew, measures the maximum rate of the load generator itself, and connects the
-// producers.
+// prepare hands the plan to the crew, and connects the producers.
 func (s *session) prepare(ctx context.Context) error {
-	cfg := s.cfg
 	if err := s.crew.brief(ctx, s); err != nil {
 		return err
 	}
+	return s.connect(ctx)
+}
+
+// connect connects the producers. Before the first round, it measures the maximum rate of the load generator itself.
+func (s *session) connect(ctx context.Context) error {
+	cfg := s.cfg
 	if err := s.crew.tell(ctx, checkStep{s.lead}); err != nil {
 		return err
 	}
-	probe := cfg.Capacity <= 0 && cfg.ProbeDuration >= 0 && cfg.System == nil
+	probe := cfg.Capacity <= 0 && cfg.ProbeDuration >= 0 && cfg.System == nil && s.earlier.rounds == 0
 	if probe && cfg.Progress != nil {
 		cfg.Progress(Progress{Phase: "probe", Of: cfg.ProbeDuration})
 	}
 	return ask(ctx, s.crew, prepareStep{s.run, s.lead, s.facts, probe},
-		func(m *member, capacity float64) { m.capacity = capacity })
+		func(m *member, capacity float64) { m.capacity = max(m.capacity, capacity) })
 }
 
 // startConsumers lists the end offsets, at which the run's records will begin, and starts the live consumers there.
 func (s *session) startConsumers(ctx context.Context) (err error) {
 	listing, cancel := context.WithTimeout(ctx, s.adminTimeout())
 	defer cancel()
-	if s.first, err = s.loaded.Ends(listing); err != nil {
+	if s.cfg.FromStart {
+		if err := s.partitionBounds(ctx); err != nil {
+			return err
+		}
+	} else if s.first, err = s.loaded.Ends(listing); err != nil {
 		return fmt.Errorf("%w: %w", ErrUnreachable, err)
 	}
 	if !s.cfg.consumes() {
@@ -157,7 +223,11 @@ func (s *session) startConsumers(ctx context.Context) (err error) {
 	if s.cfg.Groups > 0 {
 		s.announce("join")
 	}
-	return ask(ctx, s.crew, consumeStep{s.first}, func(_ *member, note string) {
+	step := consumeStep{From: s.first}
+	if s.topics != nil {
+		step.Source = identityOf(s.topics)
+	}
+	return ask(ctx, s.crew, step, func(_ *member, note string) {
 		if note != "" {
 			s.notes = append(s.notes, note)
 		}

@@ -50,6 +50,8 @@ type load struct {
 	stopped   atomic.Bool
 	silent    atomic.Bool // set if the run stopped because the cluster did not respond
 	errs      client.Errors
+	earlier   totals      // the fields Sent and Full of the earlier rounds
+	pauses    *pauseMeter // nil without Config.Events
 
 	sending  context.Context // its end stops the senders that wait for a free record buffer
 	endSend  context.CancelFunc
@@ -74,6 +76,9 @@ type load struct {
 	verified atomic.Int64 // records read back so far
 }
 
+// never is a time that the run does not reach.
+const never = math.MaxInt64
+
 // A recorder takes 1 MiB, so many clients share a few recorders. Closed-loop clients and the clients of a non-Kafka
 // System share the fewest, because each of them completes at most about 10,000 records/s.
 const (
@@ -94,7 +99,7 @@ func (l *load) addRecorders(n int, which ...series) []*recorder {
 func (l *load) createProducers() {
 	cfg := l.cfg
 	l.contents, l.router = newContents(cfg.Workload), cfg.Workload.router(l.layout)
-	l.timedFrom.Store(math.MaxInt64)
+	l.timedFrom.Store(never)
 	l.trackLastValues()
 	n := l.part.count(cfg.Producers)
 	if cfg.ClosedLoop > 0 || cfg.System != nil {
@@ -117,6 +122,7 @@ func (l *load) close() {
 			p.cl.Close()
 		}
 	}
+	l.pauses.close()
 	l.cons.close()
 	l.groups.close()
 	l.pipe.close()
@@ -125,7 +131,12 @@ func (l *load) close() {
 // openWindow sets the start and the end of the warm-up and the timed window.
 func (l *load) openWindow(w windowStep) {
 	l.win.start, l.win.warmEnd, l.win.records = w.Start, w.WarmEnd, l.cfg.Records
+	l.win.faults = w.Faults
 	l.timedFrom.Store(w.WarmEnd)
+	if l.cfg.Events {
+		l.witness.Begin()
+		l.pauses = measurePauses(l.clk, w.WarmEnd)
+	}
 	l.clk.adjust(l.clk.now())
 	l.budget.Store(share(l.cfg.Records, l.part.Index, l.part.Of))
 	l.sending, l.endSend = context.WithCancel(context.Background())
@@ -162,7 +173,10 @@ func (l *load) send(ctx context.Context) error {
 			return nil
 		}
 	}
-	l.began.Store(l.clk.now())
+	l.began.CompareAndSwap(0, l.clk.now())
+	if l.cfg.FromStart {
+		l.gate.set(false)
+	}
 	var wg sync.WaitGroup
 	errs := make([]error, len(l.producers))
 	for i, p := range l.producers {
@@ -179,7 +193,22 @@ func (l *load) send(ctx context.Context) error {
 		l.waitClosed(ctx)
 	}
 	wg.Wait()
+	// The window lasts to its end even if no record is due, because consumers or faults may still be at work.
+	if l.cfg.ConsumeOnly || l.cfg.Profile.Curve != nil || len(l.cfg.Faults) > 0 {
+		for ctx.Err() == nil && l.clk.now() < l.win.end.Load() {
+			sleep.For(ctx, min(sleepMax, time.Duration(l.win.end.Load()-l.clk.now())))
+		}
+	}
 	return errors.Join(errs...)
+}
+
+// sentAndFull returns the fields of the same names in totals.
+func (l *load) sentAndFull() (sent, full int64) {
+	sent, full = l.earlier.Sent, l.earlier.Full
+	for _, p := range l.producers {
+		sent, full = sent+p.sent.Load(), full+p.full.Load()
+	}
+	return sent, full
 }
 
 // waitClosed waits for the closed-loop clients to stop. A client stops at its first response after the timed window,
@@ -202,6 +231,7 @@ type outcome struct {
 	Ends []int64 // 1 + the highest acknowledged offset of each partition
 	// Possible counts the records that a read_committed consumer may find.
 	Possible int64
+	Sent     int64 // in this round
 	// Commits holds the commit latencies. It is nil if there are none.
 	Commits *histogram
 	// Partitions is nil unless the run measures brokers.
@@ -223,6 +253,7 @@ func (l *load) drain(ctx context.Context, timeout time.Duration) (*outcome, erro
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	l.stopped.Store(true)
+	l.pauses.close()
 	errs := make([]error, len(l.producers))
 	var wg sync.WaitGroup
 	for i, p := range l.producers {
@@ -238,6 +269,7 @@ func (l *load) drain(ctx context.Context, timeout time.Duration) (*outcome, erro
 	}
 	for _, p := range l.producers {
 		o.add(p.lag, p.last)
+		o.Sent += p.sent.Load()
 		for i, served := range p.served {
 			o.Partitions[int(p.first)+i].add(served)
 		}

@@ -301,7 +301,7 @@ func TestErrors(t *testing.T) {
 		{"codec", func(c *loadgen.Config) { c.Compression = "brotli" }, loadgen.ErrUsage},
 		{"both paces", func(c *loadgen.Config) { c.Rate, c.ClosedLoop = 1, 1 }, loadgen.ErrUsage},
 		{"both ends", func(c *loadgen.Config) { c.Records = 5 }, loadgen.ErrUsage},
-		{"size below the header", func(c *loadgen.Config) { c.Workload.Size.Fixed = 39 }, loadgen.ErrUsage},
+		{"negative size", func(c *loadgen.Config) { c.Workload.Size.Fixed = -1 }, loadgen.ErrUsage},
 		{"delete without create", func(c *loadgen.Config) { c.Delete = true }, loadgen.ErrUsage},
 		{"inflight of an idempotent producer", func(c *loadgen.Config) { c.Inflight = 2 }, loadgen.ErrUsage},
 		{"delivery below the client's least", func(c *loadgen.Config) {

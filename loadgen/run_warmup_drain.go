@@ -24,26 +24,32 @@ func (s *session) drive(ctx context.Context) error {
 	var collectErr error
 	side.Go(func() { collectErr = s.collect(collecting) })
 	if s.events != nil && s.topics != nil {
-		side.Go(func() { s.events.watch(collecting, s.topics) })
+		side.Go(func() { s.events.watch(collecting, s.topics, s.watchTopics()) })
 	}
-	if s.cfg.Warmup > 0 {
+	if s.cfg.Warmup > 0 && s.earlier.rounds == 0 {
 		side.Go(s.markAfterWarmup)
+	}
+	if s.cfg.ConsumeOnly {
+		side.Go(s.followOffsets)
 	}
 	sendErr := s.crew.tell(s.sending, sendStep{})
 	if sendErr != nil {
 		s.stop()
 	}
 	io := s.markIO()
-	if s.until = s.end.Load(); ctx.Err() != nil || s.stopped.Load() != nil {
+	if s.until = s.end.Load(); s.sending.Err() != nil {
 		s.until = min(s.until, s.clk.now())
 	}
 	s.sentUntil = cmp.Or(s.until, s.clk.now())
 	s.draining.Store(true)
+	if !s.renews(ctx) { // Draining and verifying need a cluster that works again.
+		s.faults.Finish()
+	}
 	drainErr := s.drain(background)
 	var reached []int64
 	if s.cfg.piped() && s.crew.failure() == nil {
 		s.awaitPipeline()
-	} else if s.cfg.consumes() && s.crew.failure() == nil {
+	} else if s.cfg.consumes() && s.crew.failure() == nil && !s.cfg.ConsumeOnly && !s.gone() {
 		reached = s.awaitConsumers(ctx)
 	}
 	quit()
@@ -62,6 +68,11 @@ func (s *session) drive(ctx context.Context) error {
 // openWindow fixes the start and the end of the timed window, and tells the crew.
 func (s *session) openWindow(ctx context.Context) error {
 	cfg := s.cfg
+	if s.earlier.rounds > 0 {
+		s.roundStart = s.clk.now() + int64(startDelay)
+		s.events.follow(s.layout, s.lead)
+		return s.crew.tell(ctx, windowStep{s.roundStart, s.warmEnd, s.steered.End, s.faultTimes})
+	}
 	s.tally = newTally()
 	if cfg.measuresBrokers() {
 		for broker := range s.topics.Brokers {
@@ -85,9 +96,12 @@ func (s *session) openWindow(ctx context.Context) error {
 		s.steered.End = s.warmEnd + int64(cfg.Duration)
 	}
 	if cfg.Events {
-		s.events = newEvents(s.clk, s.layout, s.lead)
+		s.events = newEvents(s.clk)
+		s.events.follow(s.layout, s.lead)
 	}
-	if err := s.crew.tell(ctx, windowStep{s.start, s.warmEnd, s.steered.End}); err != nil {
+	s.sampled, s.roundStart = s.start, s.start
+	s.startFaults()
+	if err := s.crew.tell(ctx, windowStep{s.start, s.warmEnd, s.steered.End, s.faultTimes}); err != nil {
 		return err
 	}
 	s.end.Store(s.steered.End)
@@ -110,9 +124,9 @@ func (s *session) markAfterWarmup() {
 // drain waits for the outstanding responses, and sets s.outcome.
 func (s *session) drain(ctx context.Context) error {
 	s.outcome.Ends = append(s.outcome.Ends, s.first...)
-	return ask(ctx, s.crew, drainStep{}, func(_ *member, o *outcome) {
+	return ask(ctx, s.crew, drainStep{s.gone()}, func(_ *member, o *outcome) {
 		s.outcome.add(o.Lag, o.Last)
-		s.outcome.Possible += o.Possible
+		s.outcome.Possible, s.outcome.Sent = s.outcome.Possible+o.Possible, s.outcome.Sent+o.Sent
 		if s.outcome.Commits == nil {
 			s.outcome.Commits = o.Commits
 		} else if o.Commits != nil {

@@ -3,6 +3,7 @@ package loadgen
 import (
 	"fmt"
 	"os"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -18,7 +19,7 @@ type sleeper struct {
 }
 
 func newSleeper(clk *clock) (*sleeper, error) {
-	if clk.manual != nil {
+	if clk.manual != nil || clk.portable {
 		return &sleeper{clk: clk}, nil
 	}
 	fd, err := unix.TimerfdCreate(unix.CLOCK_MONOTONIC, unix.TFD_NONBLOCK|unix.TFD_CLOEXEC)
@@ -36,6 +37,9 @@ func (s *sleeper) until(ns int64) error {
 	}
 	if s.clk.manual != nil {
 		*s.clk.manual += d
+		return nil
+	} else if s.f == nil {
+		time.Sleep(time.Duration(d))
 		return nil
 	}
 	spec := unix.ItimerSpec{Value: unix.NsecToTimespec(d)}

@@ -45,7 +45,7 @@ func (s *session) takeMark() (m mark) {
 	})
 	asked := s.clk.now()
 	m.ends, m.at = s.first, s.clk.wallAt(asked)
-	if s.cfg.Warmup == 0 || s.cfg.System != nil || s.cfg.Transactions || m.err != nil {
+	if s.cfg.Warmup == 0 || s.cfg.System != nil || s.cfg.Transactions || s.cfg.ConsumeOnly || m.err != nil {
 		return m
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), markTimeout)
@@ -69,7 +69,7 @@ func (s *session) marked() {
 // acknowledgement or at its scheduled end, whichever is later.
 func (s *session) settle() error {
 	sum, last := &s.tally.sum, s.outcome.Last
-	if last == 0 { // nothing was acknowledged
+	if last == 0 && !s.cfg.ConsumeOnly { // nothing was acknowledged
 		last = s.clk.now()
 	}
 	s.ended = s.clk.wallAt(max(last, s.until))
@@ -77,7 +77,9 @@ func (s *session) settle() error {
 	if s.marked(); err != nil {
 		return err
 	}
-	if err := s.awaitVisible(); err != nil {
+	if s.gone() || s.cfg.ConsumeOnly {
+		s.final = s.outcome.Ends
+	} else if err := s.awaitVisible(); err != nil {
 		s.endErr = fmt.Errorf("%w: failed to list the end offsets after the run: %w", ErrUnreachable, err)
 		s.final = s.outcome.Ends
 		if s.warm.at.IsZero() || s.confirmed() <= 0 {
@@ -133,14 +135,14 @@ func (s *session) awaitVisible() error {
 // hidden returns how many acknowledged records the given end offsets do not include yet.
 func (s *session) hidden(ends []int64) int64 {
 	if s.cfg.Acks == AcksNone { // there are no acknowledged offsets at acks 0
-		return max(0, s.tally.sum.Acked-span(s.first, ends))
+		return max(0, s.tally.sum.Acked-s.earlier.acked-span(s.first, ends))
 	}
 	return beyond(s.outcome.Ends, ends)
 }
 
 // unstored returns how many records were written to a socket at acks 0, but never appeared in the topics.
 func (s *session) unstored() int64 {
-	if s.cfg.Acks != AcksNone || s.endErr != nil {
+	if s.cfg.Acks != AcksNone || s.endErr != nil || s.gone() {
 		return 0
 	}
 	return s.hidden(s.final)
@@ -167,8 +169,13 @@ func span(before, after []int64) (n int64) {
 // the records that were both acknowledged and visible before the window began. With transactions, the end
 // offsets also include markers and aborted records, so the successful commits confirm the records instead.
 func (s *session) confirmed() int64 {
-	if s.cfg.Transactions {
-		return s.tally.sum.TimedCommitted
+	switch sum := &s.tally.sum; {
+	case s.cfg.Transactions:
+		return sum.TimedCommitted
+	case s.cfg.ConsumeOnly:
+		return sum.Timed
+	case s.earlier.rounds > 0:
+		return s.earlier.confirmed + min(span(s.first, s.final), sum.Acked-s.earlier.acked)
 	}
 	before := s.warm.acked
 	if s.warm.ends == nil {
@@ -177,5 +184,5 @@ func (s *session) confirmed() int64 {
 	if s.cfg.System == nil {
 		before = min(before, span(s.first, s.warm.ends))
 	}
-	return min(span(s.warm.ends, s.final), s.tally.sum.Acked-before)
+	return max(0, min(span(s.warm.ends, s.final), s.tally.sum.Acked-before))
 }

@@ -54,7 +54,6 @@ func (s *session) adminTimeout() time.Duration {
 // open connects to the cluster and prepares the topics.
 func (s *session) open(ctx context.Context) (err error) {
 	cfg := s.cfg
-	cfg.setDefaults()
 	if err := cfg.validate(); err != nil {
 		return err
 	}

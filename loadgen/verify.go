@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"dyno/internal/sleep"
+	"dyno/loadgen/internal/fault"
 )
 
 // Offence identifies one record that failed verification.
@@ -76,6 +77,9 @@ type Verification struct {
 	// Compacted counts the unchecked records that were missing from the middle of a topic which might be compacted.
 	// That is the case if the records have keys and the topic's configs could not be read.
 	Compacted int64 `json:"maybe_compacted,omitempty"`
+	// Pending counts the unchecked records that had yet to arrive when a busy pipeline was given up, or when their
+	// topic was deleted.
+	Pending int64 `json:"pending,omitempty"`
 	// Truncated counts records that a live consumer read and that were then dropped from the end of their partition,
 	// for example after the election of a leader that lacked them. They are also counted in Lost.
 	Truncated int64 `json:"truncated"`
@@ -92,6 +96,7 @@ type Verification struct {
 	Offences    []Offence `json:"offences,omitempty"`
 
 	kept      map[string]int
+	harms     []fault.Harm // by fault
 	undecided map[transactionID]visibility
 }
 
@@ -143,6 +148,12 @@ func (v *Verification) add(o *Verification) {
 	v.Compacted += o.Compacted
 	v.Truncated += o.Truncated
 	v.Aborted += o.Aborted
+	v.Torn += o.Torn
+	v.Pending += o.Pending
+	for i, h := range o.harms {
+		v.harm(i).Lost += h.Lost
+		v.harm(i).Duplicated += h.Duplicated
+	}
 	v.Keys += o.Keys
 	v.Stale += o.Stale
 	v.Resurrected += o.Resurrected
@@ -159,10 +170,10 @@ func (s *session) verify(ctx context.Context) (*Verification, error) {
 	if !s.cfg.Verify {
 		return nil, nil
 	}
-	step := verifyStep{From: s.first, To: s.final}
+	step := verifyStep{From: s.first, To: s.final, Unfinished: s.gone() && !s.cfg.piped() || s.pipeBusy}
 	if s.cfg.VerifyLive {
 		// At acks 1 and 0, the end offsets may have grown since the consumers last caught up.
-		if s.behind == nil && !s.cfg.piped() {
+		if s.behind == nil && !s.cfg.piped() && !s.gone() {
 			s.behind = s.catchUp(ctx, s.final, false)
 		}
 		if s.behind != nil {
@@ -183,10 +194,13 @@ func (s *session) verify(ctx context.Context) (*Verification, error) {
 	err := s.relayLedgers(ctx)
 	if err == nil {
 		err = ask(ctx, s.crew, step, func(_ *member, found findings) {
-			found.Counts.undecided = found.Undecided
+			found.Counts.undecided, found.Counts.harms = found.Undecided, found.Harms
 			v.add(&found.Counts)
 		})
 		v.findTorn()
+		if v.undecided = nil; s.earlier.found != nil {
+			v.add(s.earlier.found)
+		}
 	}
 	switch {
 	case errors.Is(ctx.Err(), context.DeadlineExceeded) && err != nil:
@@ -203,6 +217,9 @@ func (s *session) checkConsumers(v *Verification) error {
 	sum := &s.tally.sum
 	switch {
 	case s.cfg.Consumers == 0 || s.cfg.VerifyLive && s.cfg.Groups == 0 || s.cfg.Acks != AcksAll:
+	case s.gone() && s.earlier.found != nil:
+		v.Missed = s.earlier.found.Missed
+	case s.gone():
 	case s.unfinished != nil && v.clean() && s.backlog == nil:
 		return fmt.Errorf("%w: %w", ErrIncomplete, s.unfinished)
 	case s.unfinished != nil:
@@ -213,7 +230,7 @@ func (s *session) checkConsumers(v *Verification) error {
 		if s.cfg.Transactions && s.cfg.readsCommitted() { // a record can be both unacknowledged and undecided
 			stored = v.Read - v.Duplicated - v.Aborted
 		}
-		v.Missed = max(0, s.cfg.readsEach()*stored-sum.Consumed-sum.Expired)
+		v.Missed = max(0, s.cfg.readsEach()*stored-sum.Consumed-sum.Expired-s.earlier.unreadable)
 	}
 	return nil
 }
@@ -241,30 +258,34 @@ func (s *session) reportVerified(ctx context.Context) (stop func()) {
 type verifyStep struct {
 	From, To []int64
 	Acked    []int64 // the end offsets according to the acknowledgements; set only for a live verification
+	// Unfinished says that the live consumers could not wait for the last records, which are therefore not lost.
+	Unfinished bool
 }
 
 // findings is a Verification in a form that an agent can send.
 type findings struct {
 	Counts    Verification
 	Undecided map[transactionID]visibility
+	Harms     []fault.Harm
 }
 
 func (v verifyStep) apply(ctx context.Context, l *load) (_ any, err error) {
 	var found *Verification
 	if l.pipe != nil {
 		l.pipe.close()
+		l.pipe.audit.unfinished = v.Unfinished
 		found = l.pipe.audit.finish()
 	} else if l.cfg.piped() {
 		found = &Verification{}
 	} else if l.cfg.VerifyLive {
-		found, err = l.finishLive(ctx, v.To, v.Acked)
+		found, err = l.finishLive(ctx, v.To, v.Acked, v.Unfinished)
 	} else {
 		found, err = l.readBack(ctx, v.From, v.To)
 	}
 	if err != nil {
 		return nil, err
 	}
-	return findings{*found, found.undecided}, nil
+	return findings{*found, found.undecided, found.harms}, nil
 }
 
 // verifierOf returns the index of the process that verifies a partition.
@@ -275,8 +296,8 @@ func (l *load) verifierOf(index int32) int {
 	return int(index) % l.part.Of
 }
 
-// finishLive stops the live consumers, which have reached the final offsets, and sums up their findings.
-func (l *load) finishLive(ctx context.Context, final, acked []int64) (_ *Verification, err error) {
+// finishLive stops the live consumers and sums up their findings.
+func (l *load) finishLive(ctx context.Context, final, acked []int64, unfinished bool) (_ *Verification, err error) {
 	l.cons.close()
 	// Unless a partition was truncated, the end offsets must cover every acknowledged record that the consumers read.
 	// At acks=1 a record can become visible after the final offsets were listed, so list them again if necessary.
@@ -290,6 +311,7 @@ func (l *load) finishLive(ctx context.Context, final, acked []int64) (_ *Verific
 	v := &Verification{}
 	for _, c := range l.cons.list {
 		c.checkEnds(final, acked)
+		c.audit.unfinished = unfinished
 		v.add(c.audit.finish())
 	}
 	return v, nil

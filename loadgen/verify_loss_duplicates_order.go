@@ -17,6 +17,8 @@ type auditor struct {
 	indexes []int32 // the partitions that this auditor checks, in ascending order
 	parts   map[int32]*partitionAudit
 	v       Verification
+	// unfinished says that the records after the last record that was read may still be on their way.
+	unfinished bool
 
 	gaps      int64        // the sum of Sightings.Gaps, minus the offsets that retention has deleted
 	published liveFindings // what the auditor has added to load.found
@@ -30,6 +32,7 @@ type partitionAudit struct {
 	next    int64             // the offset after the last record that was read or skipped
 	skipped int64             // offsets that retention deleted before they were read
 	holes   int64             // offsets without a record, which compaction leaves behind
+	passed  []uint64          // by seat and fault; see auditor.notePassed
 
 	lastValues proof.LastValues // of the partition's topic; nil unless the topic is compacted
 }
@@ -81,7 +84,7 @@ func (a *auditor) records(index int32, records []*kgo.Record) {
 			a.v.found(&a.v.Corrupted, "corrupted", o)
 			continue
 		}
-		if a.see(p, seat, o); l.cfg.System == nil && h.Retimed(r) {
+		if a.see(p, seat, o, h.Intended); l.cfg.System == nil && h.Retimed(r) {
 			a.v.found(&a.v.Retimed, "retimed", o)
 		}
 		if p.lastValues != nil {
@@ -91,10 +94,10 @@ func (a *auditor) records(index int32, records []*kgo.Record) {
 }
 
 // The see method notes that an intact record of this run was read.
-func (a *auditor) see(p *partitionAudit, seat int, o Offence) {
+func (a *auditor) see(p *partitionAudit, seat int, o Offence, intended int64) {
 	v := &a.v
 	v.Read++
-	switch a.sight(&p.seen[seat], o.Seq, o.Offset) {
+	switch a.sight(p, seat, o.Seq, o.Offset, intended) {
 	case proof.Duplicate:
 		v.found(&v.Duplicated, "duplicated", o)
 		return
@@ -107,10 +110,12 @@ func (a *auditor) see(p *partitionAudit, seat int, o Offence) {
 }
 
 // sight calls Sightings.See, and keeps count of the gaps.
-func (a *auditor) sight(seen *proof.Sightings, seq uint64, offset int64) proof.Sighting {
+func (a *auditor) sight(p *partitionAudit, seat int, seq uint64, offset, intended int64) proof.Sighting {
+	seen := &p.seen[seat]
 	before := seen.Gaps()
 	sighting := seen.See(seq, offset)
 	a.gaps += seen.Gaps() - before
+	a.notePassed(p, seat, seq, intended, sighting == proof.Duplicate)
 	return sighting
 }
 
@@ -144,7 +149,9 @@ func (a *auditor) skip(partition int32, offsets int64) {
 func (a *auditor) truncated(partition int32, offset, records int64) {
 	a.v.found(&a.v.Truncated, "truncated", a.load.offence(partition, offset))
 	a.v.Truncated += records - 1
-	a.v.Lost += records
+	if a.v.Lost += records; len(a.load.cfg.Faults) > 0 && a.load.timedFrom.Load() != never {
+		a.v.harm(a.load.win.faults.Blame(a.load.clk.now())).Lost += records
+	}
 }
 
 // finish compares the records that were read with the outcomes that the producers recorded, and returns the result.
@@ -184,6 +191,10 @@ func (a *auditor) finishPartition(p *partitionAudit) {
 		}
 		p.seen[seat].Missing(ledger, func(seq uint64, skipped bool) {
 			switch span := ledger.SpanOf(seq); {
+			case a.unfinished && seq >= p.seen[seat].Next():
+				if span == nil {
+					v.Unchecked, v.Pending = v.Unchecked+1, v.Pending+1
+				}
 			case span != nil:
 				if !span.Aborted && !skipped && !(p.holes > 0 && l.facts[p.topic].MayCompact) {
 					v.noteUndecided(transactionID{uint32(id), span.Transaction}, visibility{Absent: 1})
@@ -197,6 +208,7 @@ func (a *auditor) finishPartition(p *partitionAudit) {
 				v.Compacted++
 			default:
 				v.found(&v.Lost, "lost", place(seq, -1))
+				a.noteLost(p, seat, seq)
 			}
 		})
 	}

@@ -51,7 +51,7 @@ type workloadFile struct {
 
 	Acks      string        `yaml:"acks" doc:"all, 1 or 0 (default all)"`
 	Linger    time.Duration `yaml:"linger" doc:"how long a client waits to fill a batch (default 0)"`
-	Producers int           `yaml:"producers" doc:"number of producers (default 2)"`
+	Producers int           `yaml:"producers" doc:"number of producers (default 2); with 0, the consumers read what other clients write"`
 	Seed      uint64        `yaml:"seed" doc:"random seed for schedule, sizes, keys and payload (default 1)"`
 
 	BatchBytes string `yaml:"batch-bytes" doc:"maximum size of a batch before compression, such as 16KiB (default 1MB)"`
@@ -257,7 +257,7 @@ func (w *workloadReader) apply(cfg *Config, key string) (err error) {
 	case "steady-for":
 		cfg.SteadyFor = f.SteadyFor
 	case "producers":
-		cfg.Producers = f.Producers
+		cfg.Producers, cfg.ConsumeOnly = f.Producers, f.Producers == 0 && cfg.ClosedLoop+f.ClosedLoop == 0
 	case "consumers":
 		cfg.Consumers = f.Consumers
 	case "linger":
@@ -387,7 +387,7 @@ func (w *workloadReader) checkPace(cfg *Config) error {
 	const ways = "set rate or closed-loop, or set saturate: true to send as fast as the cluster allows"
 	paced := cfg.Rate != 0 || cfg.ClosedLoop != 0
 	switch {
-	case w.overridden("rate"):
+	case w.overridden("rate") || cfg.ConsumeOnly:
 	case w.file.Saturate && paced:
 		return w.keyError("saturate", "saturate cannot be combined with rate or closed-loop")
 	case paced || w.file.Saturate:
@@ -409,8 +409,9 @@ func (w *workloadReader) checkPace(cfg *Config) error {
 			return w.keyError(key, "%s: want a value above 0", key)
 		}
 	}
-	if w.has("producers") && cfg.Producers == 0 && cfg.ClosedLoop == 0 && !w.given("producers") {
-		return w.keyError("producers", "producers: want a value above 0")
+	if w.has("producers") && !w.given("producers") && cfg.Producers == 0 && cfg.ClosedLoop == 0 &&
+		(!cfg.ConsumeOnly || cfg.Consumers+cfg.Groups == 0) {
+		return w.keyError("producers", "producers: want a value above 0, or 0 with groups or consumers")
 	}
 	return nil
 }

@@ -32,7 +32,7 @@ type openMessagingFile struct {
 
 	Topics        int `yaml:"topics" doc:"topics"`
 	Partitions    int `yaml:"partitionsPerTopic" doc:"partitions, with --create"`
-	Producers     int `yaml:"producersPerTopic" doc:"producers, multiplied by the number of topics"`
+	Producers     int `yaml:"producersPerTopic" doc:"producers, multiplied by the number of topics; with 0, the groups only consume"`
 	Subscriptions int `yaml:"subscriptionsPerTopic" doc:"groups"`
 	Consumers     int `yaml:"consumerPerSubscription" doc:"consumers, the members of each group"`
 
@@ -48,8 +48,8 @@ type openMessagingFile struct {
 	DrainRatio float64 `yaml:"backlogDrainRatio" doc:"backlog-drain"`
 
 	Existing     []string `yaml:"existingTopicList" doc:"requires --topic, with which you name these topics"`
-	ProduceOnly  []string `yaml:"existingProduceTopicList" doc:"refused, because dyno consumes the topics that it writes to"`
-	ConsumeOnly  []string `yaml:"existingConsumeTopicList" doc:"refused for the same reason"`
+	ProduceOnly  []string `yaml:"existingProduceTopicList" doc:"like existingTopicList, but without consumers"`
+	ConsumeOnly  []string `yaml:"existingConsumeTopicList" doc:"like existingTopicList, but without producers; for both lists together, use --read-topic"`
 	SampleMillis string   `yaml:"sampleRateMillis" doc:"ignored: dyno records its measurements every second"`
 	Name         string   `yaml:"name" doc:"ignored"`
 }
@@ -91,6 +91,9 @@ func isOpenMessaging(keys []string) bool {
 
 // translate converts an OpenMessaging Benchmark workload to a workloadFile. It adds the samples directly to cfg.
 func (w *workloadReader) translate(cfg *Config) error {
+	if w.has("driverClass") {
+		return w.doc.Errorf("driverClass", "this is a driver file, not a workload: give its settings as flags")
+	}
 	// OpenMessaging ignores unknown keys. A key that resembles a known key is still refused, as a typing error.
 	for _, key := range w.keys {
 		if textfile.Nearest(key, keyNames(OpenMessagingKeys())) == "" {
@@ -127,6 +130,7 @@ func (w *workloadReader) translatePace(o *openMessagingFile, cfg *Config) error 
 		w.translated("rate-curve", "producerRateList")
 		f.RateCurve = o.rateCurve()
 	case w.overridden("rate"):
+	case o.ProducerRate == 0 && (len(o.ConsumeOnly) > 0 || o.Producers == 0 && w.has("producersPerTopic")):
 	case o.ProducerRate >= saturatingRate:
 		f.Saturate = w.translated("saturate", "producerRate")
 		w.note("producerRate: %.0f means no limit: the load saturates the cluster", o.ProducerRate)
@@ -189,13 +193,19 @@ func (w *workloadReader) translateSizes(o *openMessagingFile) {
 
 // translateClients translates the topics, the producers and the consumers. OpenMessaging counts clients per topic.
 func (w *workloadReader) translateClients(o *openMessagingFile, cfg *Config) error {
-	if len(o.ProduceOnly)+len(o.ConsumeOnly) > 0 {
-		return w.doc.Errorf("existingProduceTopicList", "existingProduceTopicList and existingConsumeTopicList are "+
-			"not supported: dyno consumes the topics that it writes to")
+	list := "existingTopicList"
+	switch {
+	case min(len(o.ProduceOnly), 1)+min(len(o.ConsumeOnly), 1)+min(len(o.Existing), 1) > 1:
+		return w.doc.Errorf("existingProduceTopicList", "several lists of existing topics are not supported: to write "+
+			"to one topic and read another, give --topic and --read-topic")
+	case len(o.ProduceOnly) > 0:
+		list, o.Existing, o.Subscriptions = "existingProduceTopicList", o.ProduceOnly, 0
+	case len(o.ConsumeOnly) > 0:
+		list, o.Existing, o.Producers = "existingConsumeTopicList", o.ConsumeOnly, 0
+		w.keys = append(w.keys, "producers")
 	}
 	if len(o.Existing) > 0 && !w.given("topic") {
-		return w.doc.Errorf("existingTopicList", "existingTopicList: to write to these topics, give --topic %q",
-			strings.Join(o.Existing, ","))
+		return w.doc.Errorf(list, "%s: to use these topics, give --topic %q", list, strings.Join(o.Existing, ","))
 	}
 	f := &w.file
 	if len(o.Existing) == 0 {

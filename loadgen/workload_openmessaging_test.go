@@ -141,7 +141,7 @@ func TestOpenMessagingSettings(t *testing.T) {
 		rate + "messageSize: -1\n":                                  "messageSize -1: want 1 to",
 		rate + "useRandomizedPayloads: true\nrandomBytesRatio: 2\n": "randomBytesRatio of 0 to 1",
 		rate + "existingTopicList: [a, b]\n":                        `give --topic "a,b"`,
-		rate + "existingConsumeTopicList: [a]\n":                    "not supported",
+		rate + "existingConsumeTopicList: [a]\n":                    "give --topic",
 	} {
 		if _, err := read(t, text, &Config{}); !errors.Is(err, ErrUsage) || !strings.Contains(fmt.Sprint(err), part) {
 			t.Errorf("%q: %v, want %s", text, err, part)

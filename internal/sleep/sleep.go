@@ -25,6 +25,16 @@ func NewMutex() Mutex { return make(Mutex, 1) }
 // Lock waits until the mutex is free, and takes it.
 func (m Mutex) Lock() { m <- struct{}{} }
 
+// TryLock takes the mutex if it is free, and reports whether it did.
+func (m Mutex) TryLock() bool {
+	select {
+	case m <- struct{}{}:
+		return true
+	default:
+		return false
+	}
+}
+
 // LockUnless is like Lock, but gives up and returns the context's error when ctx ends.
 func (m Mutex) LockUnless(ctx context.Context) error {
 	select {

@@ -5,13 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"dyno/internal/dialer"
 )
 
 // DialAny checks that at least one broker accepts a TCP connection, so that a wrong address fails quickly and clearly.
@@ -23,7 +24,7 @@ func DialAny(ctx context.Context, brokers []string, timeout time.Duration) error
 	defer wg.Wait()
 	for _, b := range brokers {
 		wg.Go(func() {
-			conn, err := new(net.Dialer).DialContext(ctx, "tcp", b)
+			conn, err := dialer.From(ctx)(ctx, "tcp", b)
 			if err == nil {
 				err = conn.Close()
 			}

@@ -94,3 +94,13 @@ func (l *Errors) Snapshot() (map[string]int64, string) {
 	defer l.mu.Unlock()
 	return maps.Clone(l.counts), l.first
 }
+
+// addCode counts a message that names an error code. There are few codes, so errorKindsMax does not apply.
+func (l *Errors) addCode(msg string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.counts == nil {
+		l.counts, l.first = map[string]int64{}, msg
+	}
+	l.counts[msg]++
+}

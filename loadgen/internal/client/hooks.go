@@ -4,9 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
-	"math"
 	"net"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -18,51 +16,33 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Witness is a franz-go hook and logger that captures events that the clients handle silently: failed connections,
-// retried batches and quota throttling.
-//
-// The error of a retried batch appears only in the client's debug log, and debug logging costs CPU for every response.
-// The Witness therefore enables debug logging only until the first batch is accepted, and for a short time (listenFor)
-// after a retry. With Events, debug logging also stays on while there are few responses. Otherwise the first error
-// after a healthy period is not seen.
+// Witness captures what the clients handle silently: failed connections, the error codes in responses, and quota
+// throttling. A client needs it both as a hook and as its dialer.
 type Witness struct {
 	Refused Errors // errors of retried batches and failed connections
+	Codes   Errors // error codes in the responses to other requests than Produce, since the call of Begin
 	// Events, if set before the first client is created, receives each error and throttle with its time and broker.
 	Events *timeline.Log
 
-	until     atomic.Int64 // Unix time in ns until which debug logging is on; 0 if it is off
+	loading   atomic.Bool
 	creations atomic.Int32 // number of CreateTopics requests written
-
-	responses, countedFrom atomic.Int64 // the produce responses since a Unix time in ns
-	busy                   atomic.Bool  // the previous count exceeded busyRate
 
 	mu        sync.Mutex
 	throttled time.Duration // guarded by mu; total throttle time, counting overlaps once
 	free      time.Time     // guarded by mu; when the latest throttle ends
 }
 
-const (
-	listenFor     = 10 * time.Second
-	busyRate      = 2000 // produce responses per second
-	untilAccepted = math.MaxInt64
-	retriedMark   = "retrying@" // precedes each retry in the client's log: retrying@OFFSET,RECORDS(ERROR)}
-)
+// NewWitness returns a Witness that has seen nothing.
+func NewWitness() *Witness { return &Witness{} }
 
-// NewWitness returns a Witness with debug logging on until the first batch is accepted.
-func NewWitness() *Witness {
-	w := &Witness{}
-	w.until.Store(untilAccepted)
-	return w
-}
-
-// Listen enables debug logging for a short time (listenFor), to capture the errors of retried batches.
-func (w *Witness) Listen() { w.until.Store(time.Now().Add(listenFor).UnixNano()) }
-
-// Quiet disables debug logging, for clients that produce nothing.
-func (w *Witness) Quiet() { w.until.Store(0) }
+// Begin marks the start of the load. Earlier errors are a normal part of creating topics and finding coordinators.
+func (w *Witness) Begin() { w.loading.Store(true) }
 
 // OnBrokerConnect records the error if a connection failed during the dial, the TLS handshake or authentication.
-func (w *Witness) OnBrokerConnect(b kgo.BrokerMetadata, _ time.Duration, _ net.Conn, err error) {
+func (w *Witness) OnBrokerConnect(b kgo.BrokerMetadata, _ time.Duration, conn net.Conn, err error) {
+	if t, ok := conn.(*tap); ok {
+		t.broker.Store(max(b.NodeID, timeline.NoBroker))
+	}
 	if isFailure(err) {
 		w.Refused.Note(err)
 		w.Events.Note(timeline.Error, b.NodeID, 0, withoutAddress(err))
@@ -71,23 +51,17 @@ func (w *Witness) OnBrokerConnect(b kgo.BrokerMetadata, _ time.Duration, _ net.C
 	}
 }
 
-// OnBrokerE2E records an event if a connection broke while a request was in flight. It ignores the error that the
-// client gives to the other requests on a connection that it has closed itself, for example to cancel a fetch.
-func (w *Witness) OnBrokerE2E(b kgo.BrokerMetadata, key int16, e2e kgo.BrokerE2E) {
-	if w.Events != nil && key == int16(kmsg.Produce) {
-		w.countResponse()
-	}
-	if err := e2e.Err(); w.Events != nil && isFailure(err) && !strings.Contains(err.Error(), "connection has died") {
+// OnBrokerE2E records an event if a connection broke while a request was in flight.
+func (w *Witness) OnBrokerE2E(b kgo.BrokerMetadata, _ int16, e2e kgo.BrokerE2E) {
+	if err := e2e.Err(); w.Events != nil && IsBrokerFailure(err) {
 		w.Events.Note(timeline.Error, b.NodeID, 0, withoutAddress(err))
 	}
 }
 
-func (w *Witness) countResponse() {
-	n, from, now := w.responses.Add(1), w.countedFrom.Load(), time.Now().UnixNano()
-	if took := time.Duration(now - from); took >= time.Second && w.countedFrom.CompareAndSwap(from, now) {
-		w.responses.Add(-n)
-		w.busy.Store(float64(n) > busyRate*took.Seconds())
-	}
+// IsBrokerFailure reports whether the error of a connection is the broker's. It ignores the error that the client gives
+// to the other requests on a connection that it has closed itself, for example to cancel a fetch.
+func IsBrokerFailure(err error) bool {
+	return isFailure(err) && !strings.Contains(err.Error(), "connection has died")
 }
 
 // isFailure reports whether err is an error that the client did not cause by closing or cancelling something.
@@ -136,49 +110,6 @@ func (w *Witness) Throttled() time.Duration {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.throttled - max(0, time.Until(w.free))
-}
-
-// Level implements kgo.Logger.
-func (w *Witness) Level() kgo.LogLevel {
-	if w.until.Load() == 0 && (w.Events == nil || w.busy.Load()) {
-		return kgo.LogLevelInfo
-	}
-	return kgo.LogLevelDebug
-}
-
-// Log implements kgo.Logger. It extracts errors from the logged produce responses, and enables debug logging when a
-// retry triggers a metadata update.
-func (w *Witness) Log(_ kgo.LogLevel, msg string, keyvals ...any) {
-	if len(keyvals) < 2 {
-		return
-	}
-	text, ok := keyvals[len(keyvals)-1].(string)
-	switch {
-	case !ok:
-	case msg == "produced":
-		id, _ := keyvals[1].(string)
-		broker, err := strconv.ParseInt(id, 10, 32)
-		if err != nil {
-			broker = timeline.NoBroker
-		}
-		w.answered(int32(broker), text)
-	case msg == "metadata update triggered" && strings.Contains(text, "retry batches") && w.until.Load() == 0:
-		w.Listen()
-	}
-}
-
-func (w *Witness) answered(broker int32, text string) {
-	taken := true
-	for _, part := range strings.Split(text, retriedMark)[1:] {
-		taken = false
-		_, reason, _ := strings.Cut(part, "(")
-		reason, _, _ = strings.Cut(reason, ")}")
-		w.Refused.Add(reason, 1)
-		w.Events.Note(timeline.Error, broker, 0, reason)
-	}
-	if until := w.until.Load(); until == untilAccepted && taken || until < time.Now().UnixNano() {
-		w.until.CompareAndSwap(until, 0)
-	}
 }
 
 // Explain returns the most informative error. If err is only a timeout, a cancellation or a closed client, Explain

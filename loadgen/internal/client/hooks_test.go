@@ -43,8 +43,7 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-// TestStorageErrors: a temporary disk failure during the load is reported as the bottleneck. Two producers have five
-// requests in flight each, so the faults outlast the first responses, which turn on the Witness's debug logging.
+// TestStorageErrors: a temporary disk failure during the load is reported as the bottleneck.
 func TestStorageErrors(t *testing.T) {
 	t.Parallel()
 	c := loadtest.Cluster(t)

@@ -41,6 +41,8 @@ type Topics struct {
 	Brokers map[int32]string
 	// List describes each topic, as of the last call of Create or Await.
 	List []Topic
+	// Cluster is the id of the cluster, as of the last call of Create or Await.
+	Cluster string
 
 	cl      *kgo.Client
 	adm     *kadm.Client
@@ -58,15 +60,23 @@ type Topic struct {
 
 // State is a topic's metadata.
 type State struct {
-	Leaders  []int32 // the leader of each partition; -1 if it has none
-	Epochs   []int32 // the leader epoch of each partition
-	Replicas int     // the smallest replica count of any partition
-	Holders  []int32 // the brokers that have a replica, in ascending order
+	ID       [16]byte  // zero before Kafka 2.8
+	Copies   [][]int32 // the brokers that have a replica of each partition
+	Leaders  []int32   // the leader of each partition; -1 if it has none
+	Epochs   []int32   // the leader epoch of each partition
+	Replicas int       // the smallest replica count of any partition
+	Holders  []int32   // the brokers that have a replica, in ascending order
 	// Unreadable is true if the broker said that this user may not read the topic.
 	Unreadable bool
 
 	err error // why the topic cannot be used yet
 }
+
+// Usable reports whether the topic exists and all its partitions have leaders.
+func (s *State) Usable() bool { return s.err == nil }
+
+// Missing reports whether the cluster does not know the topic.
+func (s *State) Missing() bool { return errors.Is(s.err, kerr.UnknownTopicOrPartition) }
 
 // NewTopics returns a Topics with its own client. The options must install the given Witness as a hook. The topics need
 // not exist.
@@ -165,12 +175,17 @@ func (t *Topics) await(ctx context.Context, enough func(error) bool) (name strin
 
 // refresh updates the states in t.List. It returns the first topic that cannot be used yet, and the reason.
 func (t *Topics) refresh(ctx context.Context) (name string, err error) {
-	brokers, states, err := t.describe(ctx, true)
+	brokers, states, err := t.describe(ctx, &t.Cluster)
 	if err != nil {
 		return t.List[0].Name, err
 	}
 	t.Brokers = brokers
 	for i, state := range slices.Backward(states) {
+		if was := t.List[i].ID; was != [16]byte{} && state.Usable() && state.ID != was {
+			t.List[i].Made = false // someone else has created the topic again
+		} else if was != [16]byte{} && !state.Usable() {
+			state.ID = was
+		}
 		t.List[i].State = state
 		if state.err != nil {
 			name, err = t.List[i].Name, state.err
@@ -181,14 +196,15 @@ func (t *Topics) refresh(ctx context.Context) (name string, err error) {
 
 // Describe returns the cluster's brokers, and the current state of each topic. It changes nothing in t.
 func (t *Topics) Describe(ctx context.Context) (brokers map[int32]string, states []State, err error) {
-	return t.describe(ctx, false)
+	return t.describe(ctx, nil)
 }
 
-// describe implements Describe. The boolean argument also asks for the user's rights on each topic.
-func (t *Topics) describe(ctx context.Context, rights bool) (brokers map[int32]string, states []State, err error) {
+// describe implements Describe. Unless cluster is nil, it stores the id of the cluster there, and also asks for the
+// user's rights on each topic.
+func (t *Topics) describe(ctx context.Context, cluster *string) (brokers map[int32]string, states []State, err error) {
 	for page := range paging.Split(t.List, func(topic Topic) int { return len(topic.Name) }) {
 		var some []State
-		if brokers, some, err = t.describePage(ctx, page, rights); err != nil {
+		if brokers, some, err = t.describePage(ctx, page, cluster); err != nil {
 			return nil, nil, err
 		}
 		states = append(states, some...)
@@ -197,10 +213,10 @@ func (t *Topics) describe(ctx context.Context, rights bool) (brokers map[int32]s
 }
 
 // describePage describes some topics with one request.
-func (t *Topics) describePage(ctx context.Context, page []Topic, rights bool) (brokers map[int32]string,
+func (t *Topics) describePage(ctx context.Context, page []Topic, cluster *string) (brokers map[int32]string,
 	states []State, err error) {
 	req, position := kmsg.NewPtrMetadataRequest(), map[string]int{}
-	req.AllowAutoTopicCreation, req.IncludeTopicAuthorizedOperations = false, rights
+	req.AllowAutoTopicCreation, req.IncludeTopicAuthorizedOperations = false, cluster != nil
 	for i := range page {
 		topic := kmsg.NewMetadataRequestTopic()
 		topic.Topic, position[page[i].Name] = &page[i].Name, i
@@ -210,7 +226,9 @@ func (t *Topics) describePage(ctx context.Context, page []Topic, rights bool) (b
 	if err != nil {
 		return nil, nil, err
 	}
-	brokers = map[int32]string{}
+	if brokers = map[int32]string{}; cluster != nil && resp.ClusterID != nil {
+		*cluster = *resp.ClusterID
+	}
 	for _, b := range resp.Brokers {
 		brokers[b.NodeID] = net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port)))
 	}
@@ -227,13 +245,15 @@ func (t *Topics) describePage(ctx context.Context, page []Topic, rights bool) (b
 
 func stateOf(topic *kmsg.MetadataResponseTopic) State {
 	n := len(topic.Partitions)
-	s := State{Leaders: slices.Repeat([]int32{-1}, n), Epochs: make([]int32, n)}
+	s := State{ID: topic.TopicID, Leaders: slices.Repeat([]int32{-1}, n), Epochs: make([]int32, n),
+		Copies: make([][]int32, n)}
 	// A broker that reports rights includes Describe, or it would have refused the request.
 	may := func(op kmsg.ACLOperation) bool { return topic.AuthorizedOperations>>op&1 == 1 }
 	s.Unreadable = may(kmsg.ACLOperationDescribe) && !may(kmsg.ACLOperationRead)
 	for i, p := range topic.Partitions {
 		if p.Partition >= 0 && int(p.Partition) < n {
 			s.Leaders[p.Partition], s.Epochs[p.Partition] = max(p.Leader, -1), p.LeaderEpoch
+			s.Copies[p.Partition] = p.Replicas
 		}
 		if i == 0 || len(p.Replicas) < s.Replicas {
 			s.Replicas = len(p.Replicas)

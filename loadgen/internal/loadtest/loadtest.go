@@ -73,7 +73,7 @@ func CheckClean(t testing.TB, r *loadgen.Result) {
 			*r.Consumed)
 	}
 	if r.MsgsPerS <= 0 || r.BytesPerS <= r.MsgsPerS || r.ClientCPUS <= 0 {
-		t.Errorf("%v msg/s, %v B/s, %v CPU-s", r.MsgsPerS, r.BytesPerS, r.ClientCPUS)
+		t.Errorf("%v records/s, %v B/s, %v CPU-s", r.MsgsPerS, r.BytesPerS, r.ClientCPUS)
 	}
 }
 

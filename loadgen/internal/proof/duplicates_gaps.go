@@ -60,6 +60,9 @@ func (s *Sightings) See(seq uint64, offset int64) Sighting {
 	return Good
 }
 
+// Next returns the sequence number after the highest record that was read.
+func (s *Sightings) Next() uint64 { return s.next }
+
 // Gaps returns how many records before the highest record that was read are missing.
 func (s *Sightings) Gaps() int64 { return int64(s.next - s.read) }
 

@@ -59,19 +59,12 @@ func (l *Log) Add(e Entry) {
 	if len(e.Text) > textBytesMax {
 		e.Text = strings.ToValidUTF8(e.Text[:textBytesMax], "")
 	}
-	gap := repeatWithin
-	if e.Kind == Stall || e.Kind == Rebalance { // the length of these events is a measurement
-		gap = 0
-	}
 	key := e
 	key.From, key.To, key.Count, key.Known = 0, 0, 0, 0
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if i, ok := l.latest[key]; ok {
-		if last := &l.entries[i]; e.From <= last.To+gap && last.From <= e.To+gap {
-			last.From, last.To, last.Count = min(last.From, e.From), max(last.To, e.To), last.Count+e.Count
-			return
-		}
+	if i, ok := l.latest[key]; ok && l.entries[i].absorb(&e.Event) {
+		return
 	}
 	if len(l.entries) == EventsMax {
 		l.dropped++
@@ -79,6 +72,24 @@ func (l *Log) Add(e Entry) {
 	}
 	l.latest[key] = len(l.entries)
 	l.entries = append(l.entries, e)
+}
+
+// absorb adds an occurrence to the event, and returns true, if the two belong together.
+func (e *Event) absorb(o *Event) bool {
+	overlap := min(e.To, o.To) - max(e.From, o.From)
+	switch own, other := e.To-e.From, o.To-o.From; {
+	case e.Kind != Stall && e.Kind != Rebalance:
+		if overlap < -repeatWithin {
+			return false
+		}
+		e.From, e.To = min(e.From, o.From), max(e.To, o.To)
+	case 2*overlap < min(own, other): // The length of these events is a measurement, so it must not grow by a merger.
+		return false
+	case other > own:
+		e.From, e.To = o.From, o.To
+	}
+	e.Count += o.Count
+	return true
 }
 
 // Take empties the log. It returns the entries in the order of their start, and the number of dropped entries.

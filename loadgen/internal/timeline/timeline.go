@@ -15,13 +15,14 @@ const (
 	Absent    Kind = "absent"    // a broker was missing from the cluster's metadata
 	Rebalance Kind = "rebalance" // the members of a group consumed nothing while the group rebalanced
 	Backlog   Kind = "backlog"   // the consumers were paused to build a backlog, or were draining it
+	Topic     Kind = "topic"     // a topic gained partitions, was deleted, or was created again
 )
 
 // NoBroker is the value of Event.Broker if no broker is known to be involved.
 const NoBroker = -1
 
 // Event is something that the clients noticed. Occurrences with the same kind, broker and text are combined into one
-// event if they overlap or follow each other closely.
+// event if they overlap or follow each other closely. A stall or a rebalance has the times of its longest occurrence.
 type Event struct {
 	Kind Kind `json:"kind"`
 	// From and To count from the start of the warm-up. They are equal if the event has no duration.

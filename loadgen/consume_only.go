@@ -1,0 +1,105 @@
+package loadgen
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"dyno/internal/sleep"
+)
+
+// modeConsume is the value of Detail.Mode with Config.ConsumeOnly.
+const modeConsume = "consume"
+
+// setConsumeOnlyDefaults drops the settings of the producers, so that one workload file serves both sides.
+func (c *Config) setConsumeOnlyDefaults() {
+	if !c.ConsumeOnly {
+		return
+	}
+	c.Producers, c.ClosedLoop, c.Rate, c.Profile, c.ProbeDuration = 0, 0, 0, Profile{}, -1
+	c.Transactions, c.CommitEvery, c.AbortShare, c.Tombstones, c.Workload = false, 0, 0, 0, Workload{}
+	c.Compression = "none"
+}
+
+func (c *Config) validateConsumeOnly() error {
+	switch {
+	case !c.ConsumeOnly && c.FromStart:
+		return usage("only a load without producers can read from the start")
+	case !c.ConsumeOnly:
+	case c.Consumers == 0:
+		return usage("a load without producers needs consumers: add --groups or --consumers")
+	case c.Verify || c.System != nil:
+		return usage("a load without producers has no records of its own to verify: omit --verify and --read-topic")
+	case c.Records > 0 || c.Backlog > 0 || c.UntilSteady:
+		return usage("a load without producers excludes records, a backlog and until-steady")
+	case c.FromStart && (c.Warmup > 0 || c.UntilStopped):
+		return usage("a read from the start excludes a warm-up and until-stopped")
+	}
+	return nil
+}
+
+// measureForeign counts the records that other clients wrote. Their latency counts from their timestamps.
+func (l *load) measureForeign(e *epoch, records []*kgo.Record, seen offsetSet, now int64) {
+	timed, wall := now >= l.timedFrom.Load() && !l.stopped.Load(), l.clk.stamp(now)
+	for _, r := range records {
+		switch {
+		case r.Attrs.IsControl():
+		case seen.has(r.Offset):
+			e.Redelivered++
+		default:
+			e.Consumed++
+			if e.Bytes += int64(len(r.Key) + len(r.Value)); timed {
+				e.Timed++
+			}
+			if timed && !l.cfg.FromStart {
+				l.recordE2E(e, now, int64(wall.Sub(r.Timestamp)))
+			}
+		}
+	}
+}
+
+// followOffsets measures the lag of consumers that read what other clients write, until the load stops sending. With
+// Config.FromStart, it stops the load once the consumers have reached the offsets in s.final.
+func (s *session) followOffsets() {
+	pause, ends := collectEvery/2, s.final
+	if s.cfg.FromStart {
+		pause = 20 * time.Millisecond
+	}
+	sleep.For(s.sending, time.Duration(s.start-s.clk.now()))
+	for moved := time.Now(); sleep.For(s.sending, pause) && !s.draining.Load(); {
+		var err error
+		if !s.cfg.FromStart {
+			listing, cancel := context.WithTimeout(s.sending, s.adminTimeout())
+			ends, err = s.loaded.Ends(listing)
+			if cancel(); err != nil { // the consumers report an outage
+				continue
+			}
+		}
+		left, err := s.unreadOffsets(ends, s.cfg.Groups > 0)
+		if s.offsetLag.Swap(left) != left {
+			moved = time.Now()
+		}
+		if s.cfg.FromStart && left > 0 && time.Since(moved) > s.cfg.DrainTimeout {
+			err = cmp.Or(err, fmt.Errorf("%w: the consumers stopped %d offsets short of the end", ErrIncomplete, left))
+		}
+		if s.unfinished = err; err != nil || s.cfg.FromStart && left == 0 {
+			s.stop()
+		}
+	}
+}
+
+// writeConsumed writes the table for the result of a load without producers.
+func (r *Result) writeConsumed(w io.Writer) {
+	d := &r.Detail
+	fmt.Fprintf(w, "mode\t%s, %d partitions, window %v\n", d.Mode, d.Partitions, d.Window.Round(time.Millisecond))
+	fmt.Fprintf(w, "throughput\t%s records/s, %s MB/s (%d records, summed over all groups)\n",
+		formatRate(r.MsgsPerS, 0), formatRate(r.BytesPerS/1e6, 1), d.Confirmed)
+	d.Consumption.write(w)
+	r.writeCPU(w, d.Confirmed)
+	r.writeLimits(w)
+	r.writeFindings(w)
+}
