@@ -112,8 +112,8 @@ type (
 	LoadOutcome = conclusion.LoadOutcome
 )
 
-// ParseLoadLimit parses a condition such as p99=10ms, e2e-p99=50ms, rate=0.99, errors=0 or lag=1000. It rejects a
-// condition that a load with the given configuration cannot measure.
+// ParseLoadLimit parses a condition such as p99<10ms, e2e-p99=50ms, rate=0.99, errors=0 or recovery=10s. It rejects
+// a condition that a load with the given configuration cannot measure.
 func ParseLoadLimit(text string, cfg *loadgen.Config) (LoadLimit, error) {
 	return conclusion.ParseLimit(text, cfg)
 }

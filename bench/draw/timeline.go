@@ -16,7 +16,14 @@ type Timeline struct {
 	Panels      []Plot   // of each plot, only Y, Series and Rules are used
 	Kinds       []string // names the kinds of periods; the index of a name is its hue
 	Lanes       []Lane
+	Markers     []Marker
 	Data        Table
+}
+
+// Marker is a labelled line across all panels and lanes at From. The time until To is shaded.
+type Marker struct {
+	Label    string
+	From, To float64
 }
 
 // Lane shows the periods that belong to one subject, such as a broker. Each kind of period has its own row.
@@ -106,6 +113,7 @@ func (t *Timeline) legends(width float64) [][]Series {
 func (s *sheet) timeline(t *Timeline, panel float64) {
 	s.xAxis(t.X)
 	y := s.top
+	s.markers(t.X, t.Markers)
 	for _, p := range t.Panels {
 		s.top, s.bottom = y+panelHead, y+panelHead+panel
 		s.text(s.margin, y+23, "start", "name", p.Y.Label)
@@ -132,6 +140,23 @@ func (s *sheet) timeline(t *Timeline, panel float64) {
 			s.periods(t.X, l.Periods, kind, y+lanePadding+laneRow*(float64(row)+0.5))
 		}
 		y += l.height()
+	}
+}
+
+// markers draws the markers over the whole height. It omits a label that would crowd the previous label.
+func (s *sheet) markers(a Axis, markers []Marker) {
+	const labelGap = 50
+	labelled := math.Inf(-1)
+	for _, m := range markers {
+		from, _ := s.x(a, m.From)
+		to, _ := s.x(a, m.To)
+		s.add(`<path class="mark f1" opacity=".14" d="M%.1f %.1fH%.1fV%.1fH%.1fz"/>`, from, s.top+12, max(to, from),
+			s.bottom, from)
+		s.add(`<path class="mark f1" d="M%.1f %.1fh1.2V%.1fh-1.2z"/>`, from-0.6, s.top+12, s.bottom)
+		if from-labelled >= labelGap {
+			s.text(from, s.top+9, "middle", "name", shorten(m.Label, 10))
+			labelled = from
+		}
 	}
 }
 

@@ -2,7 +2,6 @@ package conclusion
 
 import (
 	"encoding/json"
-	"fmt"
 	"math"
 	"slices"
 	"strconv"
@@ -25,6 +24,7 @@ const (
 	GroupRecords   = "Throughput and records"
 	GroupLatency   = "Latency"
 	GroupConsumers = "Consumers"
+	GroupFaults    = "Faults"
 )
 
 // LoadFigures lists the figures that a load measured.
@@ -43,10 +43,10 @@ func LoadFigures(r *loadgen.Result) (list []LoadFigure) {
 	if requested := requestedRate(r); requested > 0 {
 		add("rate", "share", "higher", "share of the requested rate", acceptedRate(r)/requested)
 	}
-	if r.Detail.Mode != ModeRead {
+	if r.Detail.Mode != ModeRead && r.Detail.Mode != ModeConsume {
 		count("sent", "", "sent", &r.Sent)
 		count("acked", "", "acknowledged", &r.Acked)
-		count("errors", "lower", "failed or unknown", new(r.Failed+r.Unknown))
+		count("errors", "lower", "failed or unknown", new(failedRecords(r)))
 	}
 	if t := r.Detail.Transactions; t != nil {
 		add("committed", "transactions", "", "committed", float64(t.Committed))
@@ -68,20 +68,46 @@ func LoadFigures(r *loadgen.Result) (list []LoadFigure) {
 			}
 		}
 	}
-	group = GroupConsumers
-	c := r.Detail.Consumption
-	if c == nil {
-		return list
+	return slices.Concat(list, faultFigures(r.Detail.Faults), consumerFigures(r.Detail.Consumption))
+}
+
+// faultFigures lists the worst effects of the faults that ran. A figure is missing unless all of them have it.
+func faultFigures(faults []loadgen.FaultResult) (list []LoadFigure) {
+	faults = slices.DeleteFunc(slices.Clone(faults), func(f loadgen.FaultResult) bool { return f.Undo || !f.Ran })
+	add := func(name, title string, of func(*loadgen.FaultResult) *time.Duration) {
+		var worst time.Duration
+		for i := range faults {
+			if of(&faults[i]) == nil {
+				return
+			}
+			worst = max(worst, *of(&faults[i]))
+		}
+		if len(faults) > 0 {
+			list = append(list, LoadFigure{record.Unit{Name: name, Unit: "ns", Better: "lower"}, GroupFaults, title,
+				float64(worst)})
+		}
 	}
-	count("lag", "lower", "highest lag", &c.LagMax)
+	add("outage", "longest outage", func(f *loadgen.FaultResult) *time.Duration { return f.Outage })
+	add("recovery", "longest recovery", func(f *loadgen.FaultResult) *time.Duration { return f.Recovery })
+	return list
+}
+
+func consumerFigures(c *loadgen.Consumption) (list []LoadFigure) {
+	if c == nil {
+		return nil
+	}
+	add := func(name, unit, better, title string, v float64) {
+		list = append(list, LoadFigure{record.Unit{Name: name, Unit: unit, Better: better}, GroupConsumers, title, v})
+	}
+	add("lag", "records", "lower", "highest lag", float64(c.LagMax))
 	if c.Groups > 0 {
 		add("groups", "groups", "", "groups per topic", float64(c.Groups))
 		add("pauses", "pauses", "lower", "rebalance pauses", float64(c.Pauses))
 		add("pause_max", "ns", "lower", "longest rebalance pause", float64(c.PauseMax))
-		count("redelivered", "lower", "delivered again", &c.Redelivered)
+		add("redelivered", "records", "lower", "delivered again", float64(c.Redelivered))
 	}
 	if b := c.Backlog; b != nil {
-		count("backlog", "", "backlog", &b.Records)
+		add("backlog", "records", "", "backlog", float64(b.Records))
 		add("backlog_build", "ns", "", "time to build the backlog", float64(b.Build))
 		if b.Drained {
 			add("backlog_drain", "ns", "lower", "time to drain the backlog", float64(b.Drain))
@@ -99,8 +125,8 @@ func acceptedRate(r *loadgen.Result) float64 {
 	return r.MsgsPerS
 }
 
-// ModeRead is the value of loadgen.Detail.Mode for `dyno load --read`.
-const ModeRead = "read"
+// These are the values of loadgen.Detail.Mode for `dyno load --read` and for a load without producers.
+const ModeRead, ModeConsume = "read", "consume"
 
 // LoadSettings returns the effective configuration of a load.
 func LoadSettings(r *loadgen.Result) map[string]any {
@@ -109,7 +135,7 @@ func LoadSettings(r *loadgen.Result) map[string]any {
 }
 
 // requestedRate returns the records/s that were due in the measurement window, or 0 if the load had no schedule. If the
-// arrivals are random, come in bursts or ramp up, that rate differs from the configured rate. The due records are then
+// arrivals are random or the rate varies, that rate differs from the configured rate. The due records are then
 // counted, provided that the length of the schedule is known.
 func requestedRate(r *loadgen.Result) float64 {
 	var c struct {
@@ -123,15 +149,12 @@ func requestedRate(r *loadgen.Result) float64 {
 	if raw, err := json.Marshal(d.Config); err != nil || json.Unmarshal(raw, &c) != nil {
 		return 0
 	}
-	due := d.Confirmed + d.Censored
-	if d.Transactions != nil {
-		due += d.Transactions.Excluded
-	}
+	due := dueRecords(r)
 	if r.Response == nil { // At acks 0, no record is censored.
-		due += d.Unsent + r.Failed + r.Unknown
+		due += d.Unsent + failedRecords(r)
 	}
 	switch {
-	case c.Rate == 0 || c.Profile.Arrivals == loadgen.Uniform || due == 0:
+	case c.Rate == 0 || c.Profile.Arrivals == loadgen.Uniform && c.Profile.Curve == nil || due == 0:
 		return c.Rate
 	case (d.Interrupted || d.Failure != "" || d.Stopped != "" || c.UntilStopped) && d.Window > 0:
 		return float64(due) / d.Window.Seconds()
@@ -139,6 +162,15 @@ func requestedRate(r *loadgen.Result) float64 {
 		return c.Rate
 	}
 	return float64(due) / c.Duration.Seconds()
+}
+
+// dueRecords returns the number of records that were due in the measurement window.
+func dueRecords(r *loadgen.Result) int64 {
+	due := r.Detail.Confirmed + r.Detail.Censored
+	if t := r.Detail.Transactions; t != nil {
+		due += t.Excluded
+	}
+	return due
 }
 
 // FindFigure returns the figure with the given name.
@@ -153,8 +185,10 @@ func FindFigure(figures []LoadFigure, name string) (LoadFigure, bool) {
 // missed.
 func (f LoadFigure) String() string {
 	switch unit := f.Unit.Unit; {
+	case unit == "ns" && f.Group == GroupLatency:
+		return Milliseconds(f.Value)
 	case unit == "ns":
-		return TimeWord(f.Value)
+		return Seconds(f.Value)
 	case unit == "share":
 		return strconv.FormatFloat(math.Floor(f.Value*1e4)/1e4, 'f', -1, 64)
 	case f.Value == 1 && !strings.Contains(unit, "/"):
@@ -164,11 +198,20 @@ func (f LoadFigure) String() string {
 	}
 }
 
+// Milliseconds formats a time in ns. A load's report gives every latency in this unit.
+func Milliseconds(ns float64) string {
+	return strconv.FormatFloat(math.Round(ns/1e3)/1e3, 'f', -1, 64) + " ms"
+}
+
+// Seconds formats a time in ns. A load's report gives every other length of time in this unit.
+func Seconds(ns float64) string {
+	return strconv.FormatFloat(math.Round(ns/1e6)/1e3, 'f', -1, 64) + " s"
+}
+
 // TimeWord formats a time in ns as milliseconds, or as seconds if the time is at least 1 s.
 func TimeWord(ns float64) string {
-	unit, micros := "ms", 1e3
 	if ns >= 1e9 {
-		unit, micros = "s", 1e6
+		return Seconds(ns)
 	}
-	return fmt.Sprint(strconv.FormatFloat(math.Round(ns/micros)/1e3, 'f', -1, 64), " ", unit)
+	return Milliseconds(ns)
 }

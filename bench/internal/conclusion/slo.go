@@ -3,11 +3,13 @@ package conclusion
 import (
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"dyno/bench/record"
 	"dyno/loadgen"
 )
 
@@ -35,69 +37,108 @@ func percentileOf(name string) float64 {
 	return loadgen.FurtherQuantiles()[name]
 }
 
-// ParseQuantileLimit parses a limit on a latency quantile, such as p99=10ms.
+// splitLimit splits a condition such as p99<=10ms into its name, its operator and its value.
+func splitLimit(text string) (name, operator, value string) {
+	text = strings.ToLower(strings.ReplaceAll(text, " ", ""))
+	i := strings.IndexAny(text, "<>=")
+	if i < 0 {
+		return text, "", ""
+	}
+	value = strings.TrimLeft(text[i:], "<>=")
+	return text[:i], text[i : len(text)-len(value)], value
+}
+
+// ParseQuantileLimit parses a limit on a latency quantile, such as p99=10ms or p99<10ms.
 func ParseQuantileLimit(text string) (name string, atMost time.Duration, err error) {
-	name, value, _ := strings.Cut(text, "=")
-	name = strings.Replace(strings.ToLower(name), "p99.", "p99", 1) // p99.9 is p999
+	name, operator, value := splitLimit(text)
+	name = strings.Replace(name, "p99.", "p99", 1) // p99.9 is p999
 	atMost, err = time.ParseDuration(value)
-	if percentileOf(name) == 0 || err != nil || atMost <= 0 {
+	if percentileOf(name) == 0 || err != nil || atMost <= 0 || !slices.Contains(upperBounds, operator) {
 		return "", 0, errors.New("want QUANTILE=TIME, such as p99=10ms; quantiles are p50, p75, p90, p95, p98, p99, " +
 			"p99.5, p99.9, p99.95, p99.99, p99.999 and max")
 	}
 	return name, atMost, nil
 }
 
+var upperBounds, lowerBounds = []string{"=", "==", "<", "<="}, []string{"=", "==", ">", ">="}
+
 // Limit is one condition of the SLO of a load. It is a lower limit if Figure is "rate", and an upper limit otherwise.
 type Limit struct {
 	Text   string  `json:"text"`   // as the user wrote it
-	Figure string  `json:"figure"` // a LoadFigure.Name
+	Figure string  `json:"figure"` // a LoadFigure.Name, or such a name of a count followed by shareSuffix
 	Limit  float64 `json:"limit"`  // in the figure's unit
 }
 
-// ParseLimit parses a condition such as p99=10ms, e2e-p99=50ms, rate=0.99, errors=0 or lag=1000. It rejects a condition
-// that a load with the given configuration cannot measure.
+// shareSuffix marks a limit on a count as a share of the sent records.
+const shareSuffix = "_share"
+
+// ParseLimit parses a condition such as p99<10ms, e2e-p99=50ms, rate=0.99, errors=1% or recovery=10s. It rejects a
+// condition that a load with the given configuration cannot measure.
 func ParseLimit(text string, cfg *loadgen.Config) (Limit, error) {
-	name, value, _ := strings.Cut(strings.ToLower(text), "=")
-	l := Limit{Text: text, Figure: name}
+	l, err := parseLimit(strings.TrimSpace(text))
+	if err != nil {
+		return l, fmt.Errorf("--slo %q: %w", text, err)
+	} else if why := l.unmeasurable(cfg); why != "" {
+		return l, fmt.Errorf("--slo %q cannot be measured: %s", text, why)
+	}
+	return l, nil
+}
+
+func parseLimit(text string) (Limit, error) {
+	name, operator, value := splitLimit(text)
+	l, upper := Limit{Text: text, Figure: name}, slices.Contains(upperBounds, operator)
+	digits, percent := strings.CutSuffix(value, "%")
+	number, err := strconv.ParseFloat(digits, 64)
+	if l.Limit = number; percent {
+		l.Limit /= 100
+	}
 	switch name {
 	case "rate":
-		digits, percent := strings.CutSuffix(value, "%")
-		share, err := strconv.ParseFloat(digits, 64)
+		if err != nil || !(l.Limit > 0 && l.Limit <= 1) || !slices.Contains(lowerBounds, operator) {
+			return l, errors.New("want a share of the requested rate between 0 and 1, such as rate=0.99")
+		}
+	case "errors", "lost", "duplicated", "reordered", "lag":
 		if percent {
-			share /= 100
+			l.Figure += shareSuffix
+		} else if operator == "<" {
+			l.Limit--
 		}
-		if l.Limit = share; err != nil || !(share > 0 && share <= 1) {
-			return l, fmt.Errorf("--slo %q: want a share of the requested rate between 0 and 1, such as rate=0.99",
-				text)
+		if err != nil || !upper || !(l.Limit >= 0 && l.Limit < math.MaxInt64) ||
+			percent && (l.Limit > 1 || name == "lag") || !percent && number != math.Floor(number) {
+			return l, fmt.Errorf("want the highest number of records, such as %s=0", name)
 		}
-	case "errors", "lag", "duplicated", "reordered":
-		n, err := strconv.ParseUint(value, 10, 63)
-		if l.Limit = float64(n); err != nil {
-			return l, fmt.Errorf("--slo %q: want a number of records, such as %s=0", text, name)
+	case "outage", "recovery":
+		d, err := time.ParseDuration(value)
+		if l.Limit = float64(d); err != nil || d < 0 || !upper {
+			return l, fmt.Errorf("want the longest time, such as %s=10s", name)
 		}
 	default:
 		rest, e2e := strings.CutPrefix(strings.ToLower(text), "e2e-")
 		quantile, atMost, err := ParseQuantileLimit(rest)
 		if err != nil {
-			return l, fmt.Errorf("--slo %q: %w; other limits are e2e-QUANTILE=TIME, rate=SHARE, errors=RECORDS, "+
-				"lag=RECORDS, duplicated=RECORDS and reordered=RECORDS", text, err)
+			return l, fmt.Errorf("%w; other limits are e2e-QUANTILE, rate, errors, lost, duplicated, reordered, lag, "+
+				"outage and recovery", err)
 		}
-		l.Figure, l.Limit = "response_"+quantile, float64(atMost)
-		if e2e {
+		if l.Figure, l.Limit = "response_"+quantile, float64(atMost); e2e {
 			l.Figure = "e2e_" + quantile
 		}
-	}
-	if why := l.unmeasurable(cfg); why != "" {
-		return l, fmt.Errorf("--slo %q cannot be measured: %s", text, why)
 	}
 	return l, nil
 }
 
 // unmeasurable says why a load with the given configuration cannot measure the limit's figure, or returns "".
 func (l *Limit) unmeasurable(cfg *loadgen.Config) string {
-	switch kind, _, _ := strings.Cut(l.Figure, "_"); {
-	case kind == "response" && cfg.Acks == loadgen.AcksNone:
+	kind, _, _ := strings.Cut(l.Figure, "_")
+	ofFaults := kind == "outage" || kind == "recovery"
+	switch {
+	case cfg.FromStart:
+		return "--read only measures the rate of reading"
+	case cfg.ConsumeOnly && kind != "e2e" && kind != "lag" && kind != "recovery":
+		return "the load has no producers"
+	case (kind == "response" || ofFaults) && cfg.Acks == loadgen.AcksNone:
 		return "with --acks 0, brokers send no responses"
+	case ofFaults && len(cfg.Faults) == 0:
+		return "the load has no fault; add --at"
 	case kind == "rate" && cfg.Rate == 0:
 		return "the load requests no rate; add --rate"
 	case (kind == "e2e" || kind == "lag") && cfg.Consumers == 0 && cfg.Groups == 0 && cfg.Pipeline.Topic == "":
@@ -116,18 +157,46 @@ type JudgedLimit struct {
 	Found string   `json:"found"` // the measured value in words
 }
 
-func (l Limit) judge(figures []LoadFigure) JudgedLimit {
-	f, measured := FindFigure(figures, l.Figure)
-	if !measured {
-		why := "not measured"
-		if strings.HasPrefix(l.Figure, "e2e_") {
-			why += ", because the consumers did not receive every record"
-		}
-		return JudgedLimit{Limit: l, Found: why}
+func (l Limit) judge(r *loadgen.Result) JudgedLimit {
+	judged := l.compare(r)
+	// A record without a response is later than any limit, whatever lower bound the histogram holds for it.
+	kind, quantile, _ := strings.Cut(l.Figure, "_")
+	if never, due := r.Detail.Censored, dueRecords(r); judged.Met && (kind == "response" || kind == "e2e") &&
+		float64(never) > (1-percentileOf(quantile)/100)*float64(due) {
+		judged.Met = false
+		judged.Found = fmt.Sprintf("%d of %d records were never acknowledged", never, due)
+	}
+	if why := r.Detail.Stopped; strings.HasPrefix(why, stoppedBy(l)) {
+		judged.Met, judged.Found = false, judged.Found+"; the load was stopped, because "+why
+	}
+	return judged
+}
+
+// compare compares the limit with its figure.
+func (l Limit) compare(r *loadgen.Result) JudgedLimit {
+	name, share := strings.CutSuffix(l.Figure, shareSuffix)
+	f, measured := FindFigure(LoadFigures(r), name)
+	if ns, further := r.Detail.Percentiles[name]; further {
+		f, measured = LoadFigure{record.Unit{Unit: "ns"}, GroupLatency,
+			strings.NewReplacer("e2e_", "end-to-end ", "_", " ").Replace(name), float64(ns)}, true
+	}
+	switch {
+	case measured:
+	case strings.HasPrefix(name, "e2e_"):
+		return JudgedLimit{Limit: l, Found: "not measured, because the consumers did not receive every record"}
+	case name == "recovery" && len(r.Detail.Faults) > 0 && r.Detail.Faults[0].Ran:
+		return JudgedLimit{Limit: l, Found: "the load did not recover before it ended"}
+	default:
+		return JudgedLimit{Limit: l, Found: "not measured"}
+	}
+	found := fmt.Sprintf("%s: %s", f.Title, f)
+	if share {
+		f.Value /= float64(max(r.Sent, 1))
+		found += fmt.Sprintf(", or %.3g %%", 100*f.Value)
 	}
 	met := f.Value <= l.Limit
 	if f.Better == "higher" {
 		met = f.Value >= l.Limit
 	}
-	return JudgedLimit{Limit: l, Value: &f.Value, Met: met, Found: fmt.Sprintf("%s: %s", f.Title, f)}
+	return JudgedLimit{Limit: l, Value: &f.Value, Met: met, Found: found}
 }

@@ -35,21 +35,17 @@ func stoppedBy(l Limit) string { return l.Text + " was missed in every second fo
 func (l *Limit) missedIn(sec *loadgen.Second) (missed, measured bool) {
 	switch l.Figure {
 	case "rate":
-		return float64(sec.Acked) < l.Limit*float64(sec.Due), sec.Due > 0
+		return float64(sec.Acked) < l.Limit*float64(sec.Due), sec.Due+sec.Acked > 0
 	case "errors":
 		return sec.Errors > 0 && float64(sec.AllErrors) > l.Limit, sec.Errors+sec.Acked > 0
-	case "duplicated", "reordered":
-		return false, false
+	case "errors" + shareSuffix:
+		return float64(sec.Errors) > l.Limit*float64(sec.Errors+sec.Acked), sec.Errors+sec.Acked > 0
 	case "lag":
 		return float64(sec.Lag) > l.Limit, true
 	}
 	series, quantile, _ := strings.Cut(l.Figure, "_")
-	if took, ok := sec.Percentile(series, percentileOf(quantile)); ok {
-		return float64(took) > l.Limit, true
+	if series != "response" && series != "e2e" {
+		return false, false // only the end of the load can tell
 	}
-	waiting := sec.Silence
-	if series == "e2e" {
-		waiting = max(waiting, sec.Unread)
-	}
-	return true, float64(waiting) > l.Limit
+	return sec.Misses(series, percentileOf(quantile), time.Duration(l.Limit))
 }

@@ -40,7 +40,11 @@ func TestLimits(t *testing.T) {
 		{"p50=1ms", "p50=999us", "response p50: 1 ms"},
 		{"p99=10ms", "p99=9.999ms", "response p99: 10 ms"},
 		{"P99.9=20ms", "p999=19ms", "response p999: 20 ms"},
-		{"max=2s", "max=1s", "response max: 2 s"},
+		{"max=2s", "max=1s", "response max: 2000 ms"},
+		{"p99 <= 10ms", "p99<9ms", "response p99: 10 ms"},
+		{"errors<4", "errors<3", "failed or unknown: 3 records"},
+		{"errors=0.3%", "errors<0.2%", "failed or unknown: 3 records, or 0.3 %"},
+		{"rate>=99%", "rate>0.995", "share of the requested rate: 0.99"},
 		{"e2e-p99=51ms", "e2e-p99=50ms", "end-to-end p99: 50.004 ms"},
 		{"rate=0.99", "rate=0.991", "share of the requested rate: 0.99"},
 		{"rate=99%", "rate=1", "share of the requested rate: 0.99"},
@@ -77,11 +81,13 @@ func TestRateOfARamp(t *testing.T) {
 func TestRefusedLimits(t *testing.T) {
 	cfg := &loadgen.Config{Acks: loadgen.AcksNone}
 	for text, want := range map[string]string{
-		"": "want QUANTILE=TIME", "p97=1ms": "other limits are", "p99=10": "want QUANTILE=TIME", "p99<1ms": "want",
+		"": "want QUANTILE=TIME", "p97=1ms": "other limits are", "p99=10": "want QUANTILE=TIME", "p99>1ms": "want",
 		"e2e-rate=1": "want QUANTILE=TIME", "rate=5000": "between 0 and 1", "rate=NaN": "between 0 and 1",
 		"rate=0": "between 0 and 1", "rate=0,99": "between 0 and 1", "errors=-1": "number of records",
 		"errors": "number of records", "lag=1s": "number of records", "p99=1ms": "--acks 0", "rate=0.9": "add --rate",
-		"e2e-p99=1s": "add --consumers", "lag=0": "add --consumers",
+		"e2e-p99=1s": "add --consumers", "lag=0": "add --consumers", "lost=0": "add --verify", "rate<0.9": "between",
+		"errors<0": "number of records", "errors=0.5": "number of records", "recovery=9": "longest time",
+		"lag=1%": "number of records", "recovery=9s": "--acks 0",
 	} {
 		if _, err := conclusion.ParseLimit(text, cfg); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: got %v, want %q", text, err, want)

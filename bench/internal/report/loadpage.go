@@ -18,6 +18,7 @@ import (
 type loadPage struct {
 	Answer   conclusion.Answer
 	Begun    time.Time
+	Cluster  *loadgen.Cluster // nil if the result does not name it
 	Sections []section
 }
 
@@ -26,13 +27,14 @@ var runNames = []string{"this run", "other run"}
 
 func newLoadPage(loads []*loadDir) *loadPage {
 	l := loads[0]
-	p := &loadPage{Answer: conclusion.LoadAnswer(&l.Result, l.outcome), Begun: l.Detail.Begun.UTC()}
+	p := &loadPage{Answer: conclusion.LoadAnswer(&l.Result, l.outcome), Begun: l.Detail.Begun.UTC(),
+		Cluster: l.Detail.Cluster}
 	over := section{ID: "timeline", Title: "Over time"}
 	if t := loadTimeline(loads); len(t.Panels) > 0 {
 		over.Figures = []draw.Figure{t.Figure()}
 	}
-	for _, s := range []section{againstLoad(loads), over, l.brokers(), l.events(), l.limits(), latencySection(loads),
-		l.figures("consumers", conclusion.GroupConsumers), l.agents(), l.records(),
+	for _, s := range []section{againstLoad(loads), over, l.faults(), l.brokers(), l.events(), l.limits(),
+		latencySection(loads), l.figures("consumers", conclusion.GroupConsumers), l.agents(), l.records(),
 		{ID: "settings", Title: "Settings", Facts: l.settings()}} {
 		if len(s.Figures)+len(s.Tables)+len(s.Facts) > 0 {
 			p.Sections = append(p.Sections, s)
@@ -77,6 +79,9 @@ func (l *loadDir) settings() [][2]string {
 		}
 		config[key] = v
 	}
+	if list := l.Detail.UnlikeJava; len(list) > 0 {
+		config["unlike Java"] = strings.Join(list, ", ")
+	}
 	return configRows(config)
 }
 
@@ -116,7 +121,7 @@ func loadPercentiles(loads []*loadDir) draw.Plot {
 				func(d float64) float64 { return percentile(h, d) }, nil)
 			row := []string{name}
 			for _, ns := range []int64{q.P50, q.P90, q.P99, q.P999, q.Max} {
-				row = append(row, conclusion.TimeWord(float64(ns)))
+				row = append(row, conclusion.Milliseconds(float64(ns)))
 			}
 			plot.Data.Rows = append(plot.Data.Rows, row)
 		}
@@ -162,8 +167,8 @@ func (l *loadDir) brokers() section {
 		one := &b.Brokers[i]
 		times := []string{"-", "-", "-"}
 		if q := one.Service; q != nil {
-			times = []string{conclusion.TimeWord(float64(q.P50)), conclusion.TimeWord(float64(q.P99)),
-				conclusion.TimeWord(float64(q.Max))}
+			times = []string{conclusion.Milliseconds(float64(q.P50)), conclusion.Milliseconds(float64(q.P99)),
+				conclusion.Milliseconds(float64(q.Max))}
 			plotBroker(&plot, one, i)
 		}
 		t.Rows = append(t.Rows, slices.Concat([]string{clip(one.Name()), fmt.Sprint(one.Partitions),
@@ -178,7 +183,7 @@ func (l *loadDir) brokers() section {
 	t = draw.Table{Title: "The slowest partitions", Head: []string{"partition", "broker", "records", "mean", "max"}}
 	for _, p := range b.Slowest {
 		t.Rows = append(t.Rows, []string{fmt.Sprint(clip(p.Topic), "/", p.Partition), fmt.Sprint(p.Broker),
-			whole(p.Records), conclusion.TimeWord(float64(p.Mean)), conclusion.TimeWord(float64(p.Max))})
+			whole(p.Records), conclusion.Milliseconds(float64(p.Mean)), conclusion.Milliseconds(float64(p.Max))})
 	}
 	s.table(t)
 	return s
@@ -193,7 +198,7 @@ func (l *loadDir) agents() section {
 	s := section{ID: "agents", Title: "Agents", Words: []string{fmt.Sprintf(
 		"The agents started within %s of each other. The clock error is at most %s; it affects only the end-to-end "+
 			"latency of a record that one agent sent and another agent consumed.",
-		conclusion.TimeWord(float64(f.StartSkew)), conclusion.TimeWord(float64(f.ClockError)))}}
+		conclusion.Milliseconds(float64(f.StartSkew)), conclusion.Milliseconds(float64(f.ClockError)))}}
 	total := loadgen.AgentResult{Name: "total", Sent: l.Sent, Acked: l.Acked, Failed: l.Failed, Unknown: l.Unknown,
 		MsgsPerS: l.MsgsPerS, Response: l.Response, ClientCPUS: l.ClientCPUS}
 	for _, a := range f.Agents {
@@ -209,14 +214,14 @@ func (l *loadDir) agents() section {
 	for _, a := range append([]loadgen.AgentResult{total}, f.Agents...) {
 		p99 := "-"
 		if a.Response != nil {
-			p99 = conclusion.TimeWord(float64(a.Response.P99))
+			p99 = conclusion.Milliseconds(float64(a.Response.P99))
 		}
 		if a.Failure != "" {
 			a.Name += " (lost)"
 		}
 		t.Rows = append(t.Rows, []string{clip(a.Name), fmt.Sprint(a.Producers), fmt.Sprint(a.Consumers),
 			conclusion.Grouped(a.MsgsPerS), p99, whole(a.Sent), whole(a.Acked), whole(a.Failed + a.Unknown),
-			whole(a.Consumed), conclusion.TimeWord(a.ClientCPUS * 1e9)})
+			whole(a.Consumed), conclusion.Seconds(a.ClientCPUS * 1e9)})
 	}
 	s.table(t)
 	return s

@@ -38,7 +38,9 @@ var panels = []struct {
 		{"acknowledged", func(s *second) float64 { return s.rate(s.Acked) }},
 		{"consumed", func(s *second) float64 { return s.rate(s.Consumed) }}}},
 	{"Response time in ms", draw.Log, false, []trace{latencyTrace("p99", false), latencyTrace("p50", false),
-		latencyTrace("max", false)}},
+		latencyTrace("max", false), {machineTrace, func(s *second) float64 {
+			return max(float64(s.Pause)/1e6, pauseDrawnMin)
+		}}}},
 	{"End-to-end latency in ms", draw.Log, false, []trace{latencyTrace("p99", true), latencyTrace("p50", true)}},
 	{"Consumer lag in records", countAxis, false, []trace{{"lag", func(s *second) float64 {
 		if s.Lag == nil {
@@ -48,6 +50,10 @@ var panels = []struct {
 	}}}},
 }
 
+// machineTrace is drawn only if the pauses explain the p99. Its values are whole milliseconds, and never below
+// pauseDrawnMin.
+const machineTrace, pauseDrawnMin = "machine pause", 0.5
+
 // countAxis is an axis from zero that has no fractional ticks.
 func countAxis(label string, _, high float64) draw.Axis { return draw.Linear(label, 0, max(high, 4)) }
 
@@ -56,6 +62,8 @@ func latencyTrace(quantile string, e2e bool) trace {
 		q := s.Response
 		if e2e {
 			q = s.E2E
+		} else if s.Waiting != nil {
+			q = s.Waiting
 		}
 		if q == nil {
 			return math.NaN()
@@ -82,7 +90,7 @@ func loadTimeline(loads []*loadDir) *draw.Timeline {
 		for run, l := range loads {
 			for i, tr := range panel.traces {
 				points := l.points(tr)
-				if len(loads) > 1 && i > 0 || len(points) == 0 || tr.name == "consumed" && l.Detail.Live == nil {
+				if len(loads) > 1 && i > 0 || len(points) == 0 || !l.shows(tr) {
 					continue
 				}
 				if len(loads) > 1 {
@@ -110,12 +118,32 @@ func loadTimeline(loads []*loadDir) *draw.Timeline {
 		}
 		t.Lanes = append(t.Lanes, drawn)
 	}
+	t.Markers = l.markers(end)
 	t.X, t.Text = clockAxis(end, l.Detail.Begun), l.timelineText(len(loads) > 1)
 	return t
 }
 
+// shows reports whether a trace says anything about the load.
+func (l *loadDir) shows(tr trace) bool {
+	switch tr.name {
+	case "acknowledged":
+		return l.Detail.Mode != conclusion.ModeConsume
+	case "consumed":
+		return l.Detail.Live != nil
+	case machineTrace:
+		return l.Detail.Pauses.String() != ""
+	}
+	return true
+}
+
 func (l *loadDir) timelineText(compared bool) string {
 	text := "Each point is one second. A latency is drawn in the second in which its record completed."
+	if slices.ContainsFunc(l.seconds, func(s second) bool { return s.Waiting != nil }) {
+		text += " A record that was still waiting counts by its age."
+	}
+	if len(l.Detail.Faults) > 0 {
+		text += " Each fault is shaded until the load had recovered."
+	}
 	if len(l.seconds) > bucketsMax {
 		text += fmt.Sprintf(" Of every %d seconds, the chart keeps the highest value, and also the lowest throughput.",
 			(len(l.seconds)+bucketsMax-1)/bucketsMax)
@@ -178,7 +206,7 @@ func clock(seconds float64) string {
 }
 
 // eventKinds lists the kinds of loadgen.Event. The order selects their colours.
-var eventKinds = []string{"leader", "stall", "rebalance", "throttle", "backlog", "error", "absent", "other"}
+var eventKinds = []string{"leader", "stall", "rebalance", "throttle", "backlog", "error", "absent", "topic", "other"}
 
 var eventMeanings = map[string]string{
 	"leader":    "The broker lost the leadership of partitions. The count is the number of partitions.",
@@ -188,6 +216,7 @@ var eventMeanings = map[string]string{
 	"backlog":   "The consumers were paused to build a backlog, or were draining the backlog.",
 	"error":     "A request or a connection failed. The client may have retried it successfully.",
 	"absent":    "The broker was missing from the cluster's metadata.",
+	"topic":     "A topic gained partitions, was deleted, or was created again.",
 }
 
 // kindOf returns the index of an event's kind in eventKinds. A kind that a later version added counts as "other".
@@ -294,12 +323,7 @@ func ofKind(events []loadgen.Event, kind int) []loadgen.Event {
 	return slices.DeleteFunc(slices.Clone(events), func(e loadgen.Event) bool { return kindOf(e) != kind })
 }
 
-func lengthOf(e loadgen.Event) string {
-	if length := e.To - e.From; length < time.Second {
-		return length.Round(time.Millisecond).String()
-	}
-	return clock((e.To - e.From).Seconds())
-}
+func lengthOf(e loadgen.Event) string { return conclusion.Seconds(float64(e.To - e.From)) }
 
 // eventSum gives the number of events and the length of the longest event.
 func eventSum(events []loadgen.Event) string {

@@ -91,6 +91,9 @@ type second struct {
 	// Response is set if this sample belongs to the measurement window, which the latency log also covers.
 	Response *loadgen.Quantiles `json:"response_ns"`
 	E2E      *loadgen.Quantiles `json:"e2e_ns"`
+	// Waiting is set if waiting records raise the response times. Pause is the longest pause of the machine, in ns.
+	Waiting *loadgen.Quantiles `json:"with_waiting_ns"`
+	Pause   int64              `json:"machine_pause_ns"`
 }
 
 func (s *second) middle() float64   { return float64(s.StartNs+s.EndNs) / 2e9 }

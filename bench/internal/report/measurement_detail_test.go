@@ -241,7 +241,7 @@ func checkDayOfLoad(t *testing.T, nth int64) {
 		t.Errorf("report.html has %d bytes", len(page))
 	}
 	contains(t, "report.html", page, ">broker 3</text>", ">group 2</text>", ">24h</text>", "Another 12 events",
-		"The longest stall began at 13h53m19s and lasted 7s, on broker 2", ">13:53:19.0<", "88,000 records",
+		"The longest stall began at 13h53m19s and lasted 7 s, on broker 2", ">13:53:19.0<", "88,000 records",
 		"within 3 ms of each other", "at most 0.25 ms", ">west<", `"producers">5<`,
 		">10k</text>", ">80k</text>") // The axes are fitted to the drawn points, so the bad second was kept.
 }
