@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -39,20 +38,19 @@ func exitCode(err error, args []string) int {
 	return code
 }
 
-// exitSLO is the exit code of a load that missed a limit of --slo.
-const exitSLO = 4
-
-// loadError returns the error and the exit code of a load. The cases are in the order of their precedence.
+// loadError returns the error and the exit code of a load. The outcome is nil if the load has no result. err is the
+// error of such a load, or else the error of saving the result.
 func loadError(outcome *bench.LoadOutcome, err error) error {
-	switch {
-	case outcome.Violation != "":
-		return exitcode.Wrap(exitcode.Violation, errors.Join(fmt.Errorf("violation: %s", outcome.Violation), err))
-	case errors.Is(err, loadgen.ErrUsage):
-		return exitcode.Wrap(exitcode.Usage, err)
-	case err != nil:
-		return exitcode.Wrap(exitcode.Unavailable, err)
-	case outcome.Missed() != "":
-		return exitcode.Errorf(exitSLO, "SLO missed: %s", outcome.Missed())
+	code := exitcode.Unavailable
+	if outcome == nil && errors.Is(err, loadgen.ErrUsage) {
+		code = exitcode.Usage
+	} else if outcome != nil {
+		if v := outcome.Verdict(); v.ExitCode != 0 {
+			if err == nil || v.ExitCode == exitcode.Violation {
+				code = v.ExitCode
+			}
+			err = errors.Join(errors.New(v.Headline), err)
+		}
 	}
-	return nil
+	return exitcode.Wrap(code, err)
 }

@@ -25,9 +25,10 @@ func TestLoadExitCodes(t *testing.T) {
 	}{
 		{nil, 0, nil, 0, "", "PASS"},
 		{[]string{"lag=20", "errors=1"}, 0, nil, 0, "", "PASS"},
-		{[]string{"lag=10", "lag=99", "errors=0"}, 0, nil, exitSLO,
+		{[]string{"lag=10", "lag=99", "errors=0"}, 0, nil, 4,
 			"SLO missed: lag=10 (highest lag: 20 records), errors=0 (failed or unknown: 1 record)", "FAIL"},
-		{[]string{"lag=10"}, 0, loadgen.ErrInterrupted, exitcode.Unavailable, "interrupted", "UNMEASURABLE"},
+		{[]string{"lag=10"}, 0, loadgen.ErrInterrupted, exitcode.Unavailable, "the run did not complete: interrupted",
+			"UNMEASURABLE"},
 		{[]string{"lag=10"}, 2, loadgen.ErrAgent, exitcode.Violation, "violation: 2 lost", "FAIL"},
 	} {
 		cmd, fl := newLoadCommand(), loadResultFlags{out: t.TempDir(), slo: c.slo}
@@ -36,7 +37,7 @@ func TestLoadExitCodes(t *testing.T) {
 		err := fl.run(cmd, cfg, func(context.Context, loadgen.Config) (*loadgen.Result, error) {
 			r := &loadgen.Result{}
 			r.Schema, r.Failed, r.Detail.Consumption = loadgen.JSONSchema, 1, &loadgen.Consumption{LagMax: 20}
-			r.Detail.Verification = &loadgen.Verification{Lost: c.lost}
+			r.Sent, r.Detail.Verification = 10, &loadgen.Verification{Lost: c.lost}
 			return r, c.err
 		})
 		if exitcode.Of(err) != c.code || err != nil && !strings.HasPrefix(oneLine(err), c.line) {

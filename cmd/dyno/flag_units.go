@@ -1,5 +1,3 @@
-//go:build linux
-
 package main
 
 // unitFlag is the value of a numeric flag that also accepts units. It only stores the text, because a rate in bytes or

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"dyno/cmd/internal/exitcode"
@@ -12,40 +13,6 @@ import (
 
 	"github.com/spf13/cobra"
 )
-
-const loadExamples = `  dyno load --brokers a:9092,b:9092 --topic t --create --partitions 8 --rf 3 --acks all \
-    --duration 30s --verify
-  dyno load --brokers a:9092 --topic t --rate 20000 --arrivals poisson --consumers 2 \
-    --warmup 5s --duration 60s --out results
-  dyno load --brokers a:9092 --topic t --closed-loop 64 --records 1000000 --json
-  dyno load --brokers a:9092 --topic t --saturate --until-steady --duration 20m --verify-live
-  dyno load --brokers a:9092 --topic t --read --consumers 3
-  dyno load --brokers a:9092 --topic t --topics 10 --create --topic-config retention.ms=600000 --rate 5000
-  dyno load --brokers a:9092 --topic orders,payments --rate 5000 --groups 3 --consumers 4 --rebalance-every 20s
-  dyno load --brokers a:9092 --topic t --rate 50000 --groups 1 --backlog 10GiB
-  dyno load --brokers a:9092 --topic t --rate 5000 --values-from orders.jsonl --keys-from customers.txt --verify
-  dyno load --brokers a:9092 --topic t --rate 5000 --transactions --commit-every 100ms --abort-share 0.1 --verify
-  dyno load --brokers a:9092 --topic t --read --isolation read_committed
-  dyno load --brokers a:9092 --topic state --create --topic-config cleanup.policy=compact --rate 5000 \
-    --keys uniform:1000000 --tombstones 0.05 --verify
-  dyno load --brokers a:9092 --topic canary --rate 20 --consumers 1 --until-stopped --verify-live --metrics 9464
-  dyno load --brokers a:9092 --topic t --rate 50000 --duration 1h --slo p99=50ms --slo-stop-after 30s
-  dyno load --brokers a:9092 --topic t --rate 5000 --groups 1 --fetch-min-bytes 64KiB --group-protocol consumer
-  dyno load --command-config client.properties --topic t --rate 5000
-  dyno load --brokers a:9093 --topic t --tls-ca ca.pem --sasl scram-512:alice:password.txt --workload shop.yaml
-
-  # Confluent Cloud: an API key and its secret
-  dyno load --topic t --rate 5000 --brokers pkc-1.aws.confluent.cloud:9092 --tls --sasl plain:KEY:secret.txt
-  # Amazon MSK with IAM: keys from the AWS_* environment variables or ~/.aws/credentials
-  dyno load --topic t --rate 5000 --brokers b-1.mine.kafka.eu-west-1.amazonaws.com:9098 --tls --sasl aws-msk-iam
-  # Azure Event Hubs: the connection string is the password
-  dyno load --topic t --rate 5000 --brokers mine.servicebus.windows.net:9093 --tls \
-    --sasl 'plain:$ConnectionString:env:CONNECTION'
-  # Aiven: the three files that its console offers
-  dyno load --topic t --rate 5000 --brokers mine.aivencloud.com:12345 \
-    --tls-ca ca.pem --tls-cert service.cert --tls-key service.key
-  # Redpanda Cloud
-  dyno load --topic t --rate 5000 --brokers mine.cloud.redpanda.com:9092 --tls --sasl scram-256:alice:env:PASSWORD`
 
 // loadFlags holds the flags that do not map directly to a field of loadgen.Config.
 type loadFlags struct {
@@ -57,6 +24,7 @@ type loadFlags struct {
 	pipeline                   pipelineFlags
 	result                     loadResultFlags
 	agents                     agentFlags
+	faults                     faultFlags
 }
 
 // newLoadCommand returns `dyno load`.
@@ -64,19 +32,10 @@ func newLoadCommand() *cobra.Command {
 	var cfg loadgen.Config
 	var fl loadFlags
 	cmd := &cobra.Command{
-		Use:   "load --brokers host:port,…",
-		Short: "Load a Kafka-protocol cluster, measure response times and, with --verify, read every record back",
-		Long: `Load any Kafka-protocol cluster (Kafka 2.1+), measure response times and, with --verify, read every
-record back. Without --rate or --closed-loop, the load saturates the cluster, as with --saturate. Response time is
-measured from the intended send time, so a stall affects every record that was due during the stall. With --read,
-nothing is sent: the topic is read from its beginning to its current end. Flags override the workload file.
-If throughput or latency shifts or drifts during the window, the result says "not steady" and names the phases.
-Exit codes: 0 success, 1 verification failed, 4 a limit of --slo was missed, 64 usage error, 69 could not connect, run
-or check every record.
-OpenMessaging Benchmark workloads are accepted too. A workload file has these keys (a.b is key b in section a):
-
-` + keyList(loadgen.WorkloadKeys()),
-		Example: loadExamples,
+		Use:     "load --brokers host:port,…",
+		Short:   "Load a Kafka-protocol cluster, measure response times and, with --verify, read every record back",
+		Long:    loadAbout + "\n" + workloadHelp(),
+		Example: loadExamples + "\n\n" + moreLoadExamples,
 		Args:    noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := fl.apply(cmd, &cfg); err != nil {
@@ -88,10 +47,12 @@ OpenMessaging Benchmark workloads are accepted too. A workload file has these ke
 				}
 				return fl.agents.printManifest(cmd, cfg)
 			}
-			return fl.result.run(cmd, cfg, fl.generator(cmd))
+			return fl.result.run(cmd, cfg, fl.generator(cmd, &cfg))
 		},
 	}
 	addLoadFlags(cmd, &cfg, &fl)
+	acceptKafkaFlags(cmd)
+	cmd.SetHelpFunc(printLoadHelp)
 	removeStaleOutputFirst(cmd, func() error {
 		if fl.agents.kubernetes {
 			return nil
@@ -113,7 +74,7 @@ func addLoadFlags(cmd *cobra.Command, cfg *loadgen.Config, fl *loadFlags) {
 	f.StringVar(&fl.acks, "acks", "all", "required acknowledgements: all (idempotent), 1 or 0")
 	f.StringVar(&fl.size, "size", "1024",
 		"size of a value such as 1KB, a mix such as 100=9,1KB-64KB=1, or lognormal:MEAN[:SIGMA[:MAX]]")
-	f.String("rate", "", rateHelp)
+	f.Var(&unitFlag{"0", "float64"}, "rate", rateHelp)
 	addShapeFlags(cmd)
 	f.IntVar(&cfg.ClosedLoop, "closed-loop", 0,
 		"closed loop: number of clients, each with a connection and one record in flight")
@@ -129,17 +90,18 @@ func addLoadFlags(cmd *cobra.Command, cfg *loadgen.Config, fl *loadFlags) {
 	f.BoolVar(&cfg.UntilStopped, "until-stopped", false,
 		"run until Ctrl-C or SIGTERM, and then judge the result as usual")
 	f.DurationVar(&cfg.Warmup, "warmup", 0, "warm-up before the measurement window")
-	f.IntVar(&cfg.Producers, "producers", 0, "number of producers (default 2)")
+	f.IntVar(&cfg.Producers, "producers", 0,
+		"number of producers (default 2); with 0, the consumers read what other clients write")
 	f.IntVar(&cfg.Consumers, "consumers", 0,
 		"number of consumers that measure end-to-end latency; per group with --groups (default 1 with --groups or "+
 			"--read)")
-	f.BoolVar(&fl.read, "read", false, "read the topic instead of producing")
+	f.BoolVar(&fl.read, "read", false, "read the topic from its start to its current end instead of producing")
 	f.Uint64Var(&cfg.Seed, "seed", 1, "seed for the schedule, sizes, keys and payloads")
 	f.StringVar(&fl.keys, "keys", "none",
 		"key distribution: none, uniform[:COUNT], zipf[:COUNT[:SKEW]] or hot[:COUNT[:HOT[:SHARE]]]")
 	f.Float64Var(&cfg.Workload.Compressibility, "compressibility", 0, "share of the payload a codec can remove, 0 to 1")
 	f.StringVar(&cfg.Compression, "compression", "none", "codec: none, gzip, snappy, lz4 or zstd")
-	f.DurationVar(&cfg.Linger, "linger", 0, "how long the client waits to fill a batch")
+	f.Var((*milliseconds)(&cfg.Linger), "linger", "how long the client waits to fill a batch")
 	f.IntVar(&cfg.Inflight, "inflight", 5, "produce requests in flight per connection (always 5 with --acks all)")
 	fl.application.add(cmd, cfg)
 	addClientFlags(cmd)
@@ -152,6 +114,7 @@ func addLoadFlags(cmd *cobra.Command, cfg *loadgen.Config, fl *loadFlags) {
 		"verify every record during the load, so that retention can delete records before the run ends")
 	f.StringVar(&fl.workload, "workload", "", "YAML file with the workload")
 	fl.pipeline.add(cmd, &cfg.Pipeline)
+	fl.faults.add(cmd)
 	fl.result.add(cmd)
 	fl.agents.add(cmd)
 }
@@ -175,7 +138,7 @@ func (fl *loadFlags) apply(cmd *cobra.Command, cfg *loadgen.Config) (err error) 
 	if err := cmp.Or(applyClientFlags(cmd, cfg), fl.pipeline.apply(&cfg.Pipeline)); err != nil {
 		return err
 	}
-	if err := noZeros(cmd, "closed-loop", "records", "duration", "producers",
+	if err := noZeros(cmd, "closed-loop", "records", "duration",
 		"inflight", "steady-for", "topics", "backlog-drain", "commit-every"); err != nil {
 		return err
 	}
@@ -186,7 +149,14 @@ func (fl *loadFlags) apply(cmd *cobra.Command, cfg *loadgen.Config) (err error) 
 		}
 	}
 	if fl.read {
-		return fl.checkRead(cmd)
+		return fl.applyRead(cmd, cfg)
+	}
+	if err := cmp.Or(fl.faults.apply(cmd, cfg), applyNoProducers(cmd, cfg)); err != nil {
+		return err
+	}
+	if rate := cmd.Flag("rate"); rate.Value.String() == "-1" && !cmd.Flags().Changed("saturate") {
+		rate.Changed = false                    // Kafka's --throughput -1
+		_ = cmd.Flags().Set("saturate", "true") // the value is valid
 	}
 	paced := cmd.Flags().Changed("rate") || cmd.Flags().Changed("rate-curve") || cfg.ClosedLoop != 0
 	if cmd.Flags().Changed("saturate") && fl.saturate == paced {
@@ -212,31 +182,61 @@ func printWorkloadNotes(cmd *cobra.Command, path string, notes []string) {
 	}
 }
 
-// checkRead rejects flags that only apply to producing, because --read would silently ignore them.
-func (fl *loadFlags) checkRead(cmd *cobra.Command) error {
-	for _, name := range []string{"create", "delete", "partitions", "rf", "acks", "size", "rate", "closed-loop",
-		"saturate", "arrivals", "duration", "records", "warmup", "producers", "seed", "keys", "compressibility",
-		"compression", "linger", "inflight", "verify", "workload", "verify-live", "until-steady", "steady-for",
-		"topic-config", "groups", "group-prefix", "rebalance-every", "backlog", "backlog-drain", "batch-bytes",
-		"values-from", "keys-from", "headers-from", "transactions", "commit-every", "abort-share", "tombstones",
-		"until-stopped", "metrics", "group-protocol", "read-topic", "read-brokers", "read-command-config",
-		"read-transformed", "read-timeout"} {
-		if cmd.Flags().Changed(name) {
-			return usageError("--read sends nothing: omit --%s", name)
+// producerFlags lists the flags that only apply to producing.
+var producerFlags = []string{"acks", "size", "rate", "rate-curve", "closed-loop", "saturate", "arrivals", "records",
+	"seed", "keys", "compressibility", "compression", "linger", "inflight", "batch-bytes", "sticky-bytes",
+	"values-from", "keys-from", "headers-from", "header-bytes", "topic-weights", "partition-weights", "transactions",
+	"commit-every", "abort-share", "tombstones"}
+
+// refuseFlags rejects flags that a load without producers would silently ignore.
+func refuseFlags(cmd *cobra.Command, reason string, more ...string) error {
+	for _, name := range slices.Concat(producerFlags, more) {
+		if !cmd.Flags().Changed(name) {
+			continue
+		} else if name == "rate" {
+			name += "; to slow the consumers down, give --processing-time"
 		}
+		return usageError("%s sends nothing: omit --%s", reason, name)
 	}
 	return nil
+}
+
+func applyNoProducers(cmd *cobra.Command, cfg *loadgen.Config) error {
+	if cfg.ConsumeOnly = cmd.Flags().Changed("producers") && cfg.Producers == 0; cfg.ConsumeOnly {
+		return refuseFlags(cmd, "--producers 0")
+	}
+	return nil
+}
+
+// applyRead checks the flags of --read. Groups and paced consumers read as a load without producers.
+func (fl *loadFlags) applyRead(cmd *cobra.Command, cfg *loadgen.Config) error {
+	if cfg.Groups > 0 || cfg.Client.ProcessingTime > 0 {
+		cfg.ConsumeOnly, cfg.FromStart, cfg.Consumers = true, true, cmp.Or(cfg.Consumers, 1)
+	} else if err := refuseFlags(cmd, "--read", "duration", "groups", "group-prefix", "group-protocol",
+		"rebalance-every", "metrics"); err != nil {
+		return err
+	}
+	return refuseFlags(cmd, "--read", "create", "delete", "partitions", "rf", "topic-config", "warmup", "producers",
+		"workload", "verify", "verify-live", "until-steady", "steady-for", "until-stopped", "backlog", "backlog-drain",
+		"read-topic", "read-brokers", "read-command-config", "read-transformed", "read-timeout", "at", "undo",
+		"at-timeout")
 }
 
 // generator runs a load: in this process, on agents, or as a read.
 type generator func(context.Context, loadgen.Config) (*loadgen.Result, error)
 
 // generator returns the function that runs the load that the flags describe.
-func (fl *loadFlags) generator(cmd *cobra.Command) generator {
-	if fl.read {
+func (fl *loadFlags) generator(cmd *cobra.Command, cfg *loadgen.Config) generator {
+	if fl.read && !cfg.ConsumeOnly {
 		return loadgen.Read
 	}
-	return fl.agents.generator(cmd)
+	undoing := fl.faults.undoing(cmd, fl.agents.generator(cmd))
+	return func(ctx context.Context, cfg loadgen.Config) (*loadgen.Result, error) {
+		if err := fl.agents.validate(cfg); err != nil { // an invalid command line runs no command
+			return nil, err
+		}
+		return undoing(ctx, cfg)
+	}
 }
 
 // keyList formats the keys of a configuration file for a help text.

@@ -108,9 +108,6 @@ func (fl *agentFlags) generator(cmd *cobra.Command) generator {
 		return loadgen.Run
 	}
 	return func(ctx context.Context, cfg loadgen.Config) (_ *loadgen.Result, err error) {
-		if err := fl.validate(cfg); err != nil {
-			return nil, err
-		}
 		if _, err := loadgen.LoginOpts(ctx, cfg.TLS, cfg.SASL); err != nil {
 			return nil, err
 		}

@@ -41,6 +41,12 @@ func (fl *agentFlags) printManifest(cmd *cobra.Command, cfg loadgen.Config) erro
 	if err != nil {
 		return usageError("--kubernetes: %w", err)
 	}
+	if cmd.Flags().Changed("at") || cmd.Flags().Changed("undo") {
+		steps += "\nThe commands of --at and --undo run in the coordinator's pod, whose image needs their programs."
+	}
+	if address := value("metrics"); address != "" && !strings.Contains(strings.TrimPrefix(address, ":"), ":") {
+		steps += "\nThe metrics are served only within the pod. To scrape them, give --metrics 0.0.0.0:PORT."
+	}
 	fmt.Fprintln(cmd.ErrOrStderr(), steps)
 	_, err = cmd.OutOrStdout().Write(manifest)
 	return exitcode.Wrap(exitcode.Unavailable, err)

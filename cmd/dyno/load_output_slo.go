@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strings"
 	"time"
 
 	"dyno/bench"
@@ -29,13 +30,14 @@ func (fl *loadResultFlags) add(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringVar(&fl.out, "out", "",
 		"directory for report.html, summary.md, junit.xml, bench.txt, the histograms and the time series")
-	f.StringArrayVar(&fl.slo, "slo", nil, `exit with code 4 if this limit is missed; repeatable:
-  p99=10ms      response time: p50, p90, p95, p99, p99.9, p99.99, max and others
-  e2e-p99=50ms  end-to-end latency, with the same quantiles
-  rate=0.99     lowest share of the requested rate
-  errors=0      failed and unknown records; an error that a retry overcame does not count
+	f.StringArrayVar(&fl.slo, "slo", nil, `exit with code 4 if a limit is missed; separate with commas, quote < and >:
+  p99<10ms      response time: p50, p90, p95, p99, p99.9, max and others
+  e2e-p99<50ms  end-to-end latency, with the same quantiles
+  rate>0.99     lowest share of the requested rate
+  errors=0      failed and unknown records, or a share such as 0.1%
+  lost=0        with --verify; also duplicated and reordered
   lag=1000      highest consumer lag, in records
-  duplicated=0  duplicated records, for a pipeline or --acks 1; also reordered=0`)
+  recovery=10s  with --at: time until the load is normal again; also outage`)
 	f.DurationVar(&fl.stopAfter, "slo-stop-after", 0,
 		"end the load early, and keep its result, once a limit of --slo has been missed in every second for this long")
 	f.StringVar(&fl.metrics, "metrics", "",
@@ -54,18 +56,24 @@ func (fl *loadResultFlags) removeStaleOutput() error {
 // limits parses --slo, and rejects a limit that the load cannot measure.
 func (fl *loadResultFlags) limits(cmd *cobra.Command, cfg *loadgen.Config) (limits []bench.LoadLimit, _ error) {
 	if len(fl.slo) > 0 && cmd.Flags().Lookup("read").Value.String() == "true" {
-		return nil, usageError("--read sends nothing: omit --slo")
+		return nil, usageError("--read sends nothing: omit --slo, or follow live traffic with --producers 0")
 	}
-	if cmd.Flags().Changed("slo-stop-after") && (len(fl.slo) == 0 || fl.stopAfter < time.Second) {
+	texts := fl.slo
+	if len(texts) == 0 {
+		texts = cfg.Limits
+	}
+	if cmd.Flags().Changed("slo-stop-after") && (len(texts) == 0 || fl.stopAfter < time.Second) {
 		return nil, usageError("--slo-stop-after %v: want at least 1s, and a limit such as --slo p99=50ms",
 			fl.stopAfter)
 	}
-	for _, text := range fl.slo {
-		limit, err := bench.ParseLoadLimit(text, cfg)
-		if err != nil {
-			return nil, exitcode.Wrap(exitcode.Usage, err)
+	for _, list := range texts {
+		for text := range strings.SplitSeq(list, ",") {
+			limit, err := bench.ParseLoadLimit(text, cfg)
+			if err != nil {
+				return nil, exitcode.Wrap(exitcode.Usage, err)
+			}
+			limits = append(limits, limit)
 		}
-		limits = append(limits, limit)
 	}
 	return limits, nil
 }
@@ -99,17 +107,18 @@ func (fl *loadResultFlags) run(cmd *cobra.Command, cfg loadgen.Config, generate 
 	r, err := generate(cmd.Context(), cfg)
 	done()
 	if r == nil {
-		return loadError(&bench.LoadOutcome{}, err)
+		return loadError(nil, err)
 	}
-	if missing := r.Incomplete(); missing != "" {
-		if r.Detail.Verification.Compacted == 0 {
-			missing += "; add --consumers, lower the rate, or increase the retention"
+	if v := r.Detail.Verification; r.Incomplete() != "" && v.Compacted+v.Pending == 0 {
+		more := "add --consumers"
+		if cfg.Consumers > 0 {
+			more = "raise --consumers"
 		}
-		err = errors.Join(err, errors.New(missing))
+		err = errors.Join(err, fmt.Errorf("%s; %s, lower the rate, or increase the retention", r.Incomplete(), more))
 	}
 	outcome := bench.JudgeLoad(r, limits, err)
 	// The result is printed before the files are written, so that a full disk does not lose the verdict.
-	err = errors.Join(err, fl.print(cmd, r, outcome))
+	err = fl.print(cmd, r, outcome)
 	if fl.out != "" {
 		err = errors.Join(err, bench.WriteLoad(fl.out, r, outcome))
 	}
@@ -142,7 +151,11 @@ func ensureWritable(dir string) error {
 
 func (fl *loadResultFlags) print(cmd *cobra.Command, r *loadgen.Result, outcome *bench.LoadOutcome) error {
 	if !fl.json {
-		return cmp.Or(r.WriteText(cmd.OutOrStdout()), outcome.WriteLimits(cmd.OutOrStdout()))
+		err := cmp.Or(r.WriteText(cmd.OutOrStdout()), outcome.WriteLimits(cmd.OutOrStdout()))
+		if v := outcome.Verdict(); err == nil && v.ExitCode == 0 { // any other verdict is the command's error
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "\nOK: %s\n", v.Headline)
+		}
+		return err
 	}
 	raw, err := r.JSON()
 	if err == nil {

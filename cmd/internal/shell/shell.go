@@ -1,0 +1,163 @@
+// Package shell runs the commands that a user gives for the faults of a load.
+//
+// A command may leave a process behind on purpose, such as a restarted broker. Such a process must survive dyno, so the
+// commands run in their own sessions, and write to a relay that outlives dyno instead of to a pipe that would break.
+package shell
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+)
+
+const (
+	// keptBytes is how much of the end of a command's output is kept.
+	keptBytes = 2 << 10
+	// outputMax stops a command that prints without end, because it would take CPU time from the load.
+	outputMax = 16 << 20
+	// stopGrace is the time between SIGTERM and SIGKILL.
+	stopGrace = 2 * time.Second
+	// outputGrace is how long the output may stay open after the command has ended.
+	outputGrace = 500 * time.Millisecond
+)
+
+const (
+	// relay copies descriptor 3 to its output. Once nobody reads that output, it discards the rest.
+	relay = `{ cat; exec cat >/dev/null; } <&3 &`
+	// trigger runs its argument once its input has ended. The input also ends if dyno is killed.
+	trigger = `read -r _; exec sh -c "$1" </dev/null`
+)
+
+var errEndless = fmt.Errorf("it printed more than %d MiB, and was stopped", outputMax>>20)
+
+// Check returns an error if this machine has no shell, or if the command is not valid shell syntax.
+func Check(ctx context.Context, command string) error {
+	out, err := exec.CommandContext(ctx, "sh", "-n", "-c", command).CombinedOutput()
+	if err != nil && len(out) > 0 {
+		return errors.New(strings.TrimSpace(string(out)))
+	}
+	return err
+}
+
+// Armed is a command that runs exactly once: when Run is called, or else when this process ends, even by SIGKILL.
+type Armed struct {
+	cmd     *exec.Cmd
+	fire    io.Closer
+	output  *os.File
+	timeout time.Duration
+
+	once sync.Once
+	last string
+	err  error
+}
+
+// Arm prepares a command that may run for the given time.
+func Arm(command string, timeout time.Duration) (*Armed, error) {
+	output, input, err := startRelay()
+	if err != nil {
+		return nil, fmt.Errorf("failed to start a shell: %w", err)
+	}
+	defer input.Close()
+	a := &Armed{cmd: detached(trigger, "sh", command), output: output, timeout: timeout}
+	a.cmd.Stdout, a.cmd.Stderr = input, input
+	if a.fire, err = a.cmd.StdinPipe(); err == nil {
+		err = a.cmd.Start()
+	}
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("failed to start a shell: %w", err), output.Close())
+	}
+	return a, nil
+}
+
+// Run runs a command at once; see Armed.Run.
+func Run(ctx context.Context, command string, timeout time.Duration) (output string, _ error) {
+	a, err := Arm(command, timeout)
+	if err != nil {
+		return "", err
+	}
+	return a.Run(ctx)
+}
+
+func detached(script string, args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(context.Background(), "sh", append([]string{"-c", script}, args...)...)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // Ctrl-C must reach only dyno
+	return cmd
+}
+
+// startRelay returns both ends of a new relay, which ends with its last writer.
+func startRelay() (output, input *os.File, err error) {
+	from, input, err := os.Pipe()
+	if err != nil {
+		return nil, nil, err
+	}
+	defer from.Close()
+	output, to, err := os.Pipe()
+	if err != nil {
+		return nil, nil, errors.Join(err, input.Close())
+	}
+	defer to.Close()
+	cmd := detached(relay)
+	cmd.Stdout, cmd.ExtraFiles = to, []*os.File{from}
+	if err := cmd.Run(); err != nil {
+		return nil, nil, errors.Join(err, input.Close(), output.Close())
+	}
+	return output, input, nil
+}
+
+// Run runs the command, and returns the end of its output. If ctx ends or the timeout passes, it stops the command with
+// all its processes. Further calls return the same result.
+func (a *Armed) Run(ctx context.Context) (output string, _ error) {
+	a.once.Do(func() { a.last, a.err = a.run(ctx) })
+	return a.last, a.err
+}
+
+func (a *Armed) run(ctx context.Context) (output string, err error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, a.timeout,
+		fmt.Errorf("it ran for longer than %v (--at-timeout), and was stopped", a.timeout))
+	defer cancel()
+	ctx, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	var wg sync.WaitGroup
+	wg.Go(func() { output = readEnd(a.output, func() { stop(errEndless) }) })
+	exited := make(chan error, 1)
+	_ = a.fire.Close() // an error shows in the exit status
+	wg.Go(func() { exited <- a.cmd.Wait() })
+	select {
+	case err = <-exited:
+	case <-ctx.Done():
+		err = context.Cause(ctx)
+		_ = syscall.Kill(-a.cmd.Process.Pid, syscall.SIGTERM) // the processes may have ended
+		select {
+		case <-exited:
+		case <-time.After(stopGrace):
+		}
+		_ = syscall.Kill(-a.cmd.Process.Pid, syscall.SIGKILL)
+	}
+	_ = a.output.SetReadDeadline(time.Now().Add(outputGrace)) // a pipe supports deadlines
+	wg.Wait()
+	return output, errors.Join(err, a.output.Close())
+}
+
+// readEnd reads until an error, and returns the last bytes. It calls the callback instead of reading past outputMax.
+func readEnd(r io.Reader, tooMuch func()) string {
+	var last []byte
+	buffer := make([]byte, 64<<10)
+	for total := 0; ; {
+		n, err := r.Read(buffer)
+		last = append(last, buffer[max(0, n-keptBytes):n]...)
+		last = last[max(0, len(last)-keptBytes):]
+		if total += n; total > outputMax {
+			tooMuch()
+		} else if err == nil {
+			continue
+		}
+		return strings.ToValidUTF8(strings.TrimSpace(string(last)), "")
+	}
+}
