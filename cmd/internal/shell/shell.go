@@ -28,11 +28,14 @@ const (
 	outputGrace = 500 * time.Millisecond
 )
 
+// A service manager may signal all processes of dyno at once, so the relay and a waiting trigger ignore signals.
 const (
 	// relay copies descriptor 3 to its output. Once nobody reads that output, it discards the rest.
-	relay = `{ cat; exec cat >/dev/null; } <&3 &`
-	// trigger runs its argument once its input has ended. The input also ends if dyno is killed.
-	trigger = `read -r _; exec sh -c "$1" </dev/null`
+	relay = `trap "" TERM INT HUP; { cat; exec cat >/dev/null; } <&3 &`
+	// trigger runs its argument after a line of input. If dyno is killed, the input ends, which has the same effect.
+	trigger = `trap "" TERM INT HUP; read -r _; trap - TERM INT HUP; exec sh -c "$1" </dev/null`
+	// tether runs its argument at once. If its input ends without a line, dyno was killed, and the command is stopped.
+	tether = `exec 3<&0; (read -r _ <&3 || kill -TERM 0 &) >/dev/null 2>&1; exec sh -c "$1" </dev/null 3<&-`
 )
 
 var errEndless = fmt.Errorf("it printed more than %d MiB, and was stopped", outputMax>>20)
@@ -48,10 +51,11 @@ func Check(ctx context.Context, command string) error {
 
 // Armed is a command that runs exactly once: when Run is called, or else when this process ends, even by SIGKILL.
 type Armed struct {
-	cmd     *exec.Cmd
-	fire    io.Closer
-	output  *os.File
-	timeout time.Duration
+	cmd      *exec.Cmd
+	input    io.WriteCloser
+	tethered bool
+	output   *os.File
+	timeout  time.Duration
 
 	once sync.Once
 	last string
@@ -60,15 +64,24 @@ type Armed struct {
 
 // Arm prepares a command that may run for the given time.
 func Arm(command string, timeout time.Duration) (*Armed, error) {
+	return start(trigger, command, timeout)
+}
+
+func start(script, command string, timeout time.Duration) (*Armed, error) {
 	output, input, err := startRelay()
 	if err != nil {
 		return nil, fmt.Errorf("failed to start a shell: %w", err)
 	}
 	defer input.Close()
-	a := &Armed{cmd: detached(trigger, "sh", command), output: output, timeout: timeout}
+	a := &Armed{cmd: detached(script, "sh", command), output: output, tethered: script == tether, timeout: timeout}
 	a.cmd.Stdout, a.cmd.Stderr = input, input
-	if a.fire, err = a.cmd.StdinPipe(); err == nil {
-		err = a.cmd.Start()
+	from, to, err := os.Pipe()
+	if err == nil {
+		defer from.Close()
+		a.cmd.Stdin, a.input = from, to
+		if err = a.cmd.Start(); err != nil {
+			_ = to.Close() // nothing was written
+		}
 	}
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("failed to start a shell: %w", err), output.Close())
@@ -76,9 +89,9 @@ func Arm(command string, timeout time.Duration) (*Armed, error) {
 	return a, nil
 }
 
-// Run runs a command at once; see Armed.Run.
+// Run runs a command at once; see Armed.Run. The command is stopped if this process is killed meanwhile.
 func Run(ctx context.Context, command string, timeout time.Duration) (output string, _ error) {
-	a, err := Arm(command, timeout)
+	a, err := start(tether, command, timeout)
 	if err != nil {
 		return "", err
 	}
@@ -127,7 +140,15 @@ func (a *Armed) run(ctx context.Context) (output string, err error) {
 	var wg sync.WaitGroup
 	wg.Go(func() { output = readEnd(a.output, func() { stop(errEndless) }) })
 	exited := make(chan error, 1)
-	_ = a.fire.Close() // an error shows in the exit status
+	release := func() { // Errors only mean that the shell has ended.
+		_, _ = io.WriteString(a.input, "\n")
+		_ = a.input.Close()
+	}
+	if a.tethered {
+		defer release()
+	} else {
+		release()
+	}
 	wg.Go(func() { exited <- a.cmd.Wait() })
 	select {
 	case err = <-exited:

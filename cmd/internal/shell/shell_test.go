@@ -87,10 +87,21 @@ func TestArmedCommandRunsWithoutItsOwner(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := errors.Join(a.output.Close(), a.fire.Close()); err != nil {
+	if err := errors.Join(a.output.Close(), a.input.Close()); err != nil {
 		t.Fatal(err)
 	}
 	if got, err := os.ReadFile(path); string(got) != "undone\n" || a.cmd.Wait() != nil {
 		t.Errorf("%q, %v", got, err)
+	}
+}
+
+// A fault does not outlive this process, because it would outlast its undo command.
+func TestRunningCommandEndsWithItsOwner(t *testing.T) {
+	a, err := start(tether, "sleep 999", time.Hour)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := errors.Join(a.output.Close(), a.input.Close()); err != nil || a.cmd.Wait() == nil {
+		t.Errorf("%v, or the command succeeded", err)
 	}
 }
