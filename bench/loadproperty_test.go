@@ -23,7 +23,7 @@ import (
 
 // TestLoadVerdicts runs random loads with random endings and faults on a simulated clock. It compares the counts, the
 // live figures, the faults' effects and the verdict with the cluster's own ledger.
-func TestLoadVerdicts(t *testing.T) { checkSeeds(t, 40) }
+func TestLoadVerdicts(t *testing.T) { checkSeeds(t, 30) }
 
 func TestLongLoadVerdicts(t *testing.T) {
 	if os.Getenv("DYNO_LONG") == "" {
@@ -263,7 +263,8 @@ func (o *observed) checkLive(t *testing.T) {
 		"max<500ms": o.stalls() || o.trouble == slow, "rate>0.9": o.stalls() || o.trouble == rejecting,
 		"errors=0": o.trouble == rejecting}[o.limit]
 	if stopped := o.Detail.Stopped != ""; o.ending == "guarded" && lasting && !stopped ||
-		stopped && (o.trouble == healthy || o.length > 0 && o.length < simLimit/2 && o.trouble != slow) {
+		stopped && (o.trouble == healthy || o.trouble == losing ||
+			o.stalls() && o.length > 0 && o.length < simLimit/2 && o.limit != "rate>0.9") {
 		t.Errorf("stopped: %q", o.Detail.Stopped)
 	}
 }

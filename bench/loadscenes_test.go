@@ -80,6 +80,8 @@ func grow(t *testing.T, c *simCluster, topic string) func() error {
 func TestCanaryFollowsItsTopic(t *testing.T) {
 	simulate(t, func(t *testing.T, c *simCluster, cfg loadgen.Config, agents int) {
 		cfg.Duration, cfg.UntilStopped, cfg.VerifyLive, cfg.Consumers, cfg.Groups = 0, true, true, 1, agents/2
+		cfg.Rate = 0
+		_ = cfg.SetShape("rate-curve", "0s=20,20s=120")
 		var grown []int64
 		cfg.Faults = []loadgen.Fault{at(2, grow(t, c, "t")),
 			at(7, func() error { grown = c.ends("t"); return c.DeleteTopic("t") }),
@@ -92,6 +94,9 @@ func TestCanaryFollowsItsTopic(t *testing.T) {
 			if stored += end; end == 0 {
 				t.Errorf("a partition got no record: %v, then %v", grown, last)
 			}
+		}
+		if rate := r.Rates()[len(r.Rates())-1]; rate < 100 {
+			t.Errorf("%v records/s after the changes, want the end of the curve", rate)
 		}
 		v, notes := r.Detail.Verification, strings.Join(r.Detail.Notes, "\n")
 		if r.Violation() != "" || v.Read+v.Unchecked < r.Acked || (stored-r.Acked)/5 != 0 || r.Unknown+r.Failed == 0 ||
@@ -289,6 +294,35 @@ func TestErrorsOfConsumersAreCounted(t *testing.T) {
 		if errs["REPLICA_NOT_AVAILABLE in a response to Fetch"] != 3 ||
 			errs["COORDINATOR_LOAD_IN_PROGRESS in a response to Heartbeat"] != 1 {
 			t.Error(errs)
+		}
+	})
+}
+
+// A size keeps its share even if the producers have too few record buffers to give it one.
+func TestRareSizes(t *testing.T) {
+	simulate(t, func(t *testing.T, c *simCluster, cfg loadgen.Config, agents int) {
+		cfg.Workload.Size, _ = loadgen.ParseSize("100=99,10100=1")
+		cfg.Pending, cfg.Verify, cfg.Workload.HeaderBytes = 16, true, 10*agents
+		if r := mustRun(c.context(t), t, cfg, agents); math.Round(r.BytesPerS/r.MsgsPerS) != 200 || *r.Consumed != 600 {
+			t.Errorf("%+v", r.Report)
+		}
+	})
+}
+
+// Neither a pause of the load nor consumers without records prove that a cluster works.
+func TestSilenceIsNoRecovery(t *testing.T) {
+	simulate(t, func(t *testing.T, c *simCluster, cfg loadgen.Config, agents int) {
+		cfg.Duration = 12 * time.Second
+		cfg.Faults = []loadgen.Fault{{At: 7 * time.Second, Run: c.cause(down, 0)}}
+		cfg.Undo = []loadgen.Fault{{Run: c.cause(healthy, 0)}}
+		paused, reader := cfg, cfg
+		_ = paused.SetShape("rate-curve", "1,0")
+		if f := mustRun(c.context(t), t, paused, agents).Detail.Faults[0]; f.Recovery != nil || f.Outage != nil {
+			t.Errorf("in a pause: %+v", f)
+		}
+		reader.ConsumeOnly, reader.Consumers = true, 1
+		if r, err := runOn(c.context(t), reader, agents); r == nil || !errors.Is(err, loadgen.ErrUnreachable) {
+			t.Errorf("without producers: %v", err)
 		}
 	})
 }

@@ -93,6 +93,7 @@ func (c consumeStep) apply(ctx context.Context, l *load) (_ any, err error) {
 // the run.
 type windowStep struct {
 	Start, WarmEnd, End int64
+	Resume              int64 // when a later round joins the schedule; 0 in the first round
 	Faults              fault.Times
 }
 

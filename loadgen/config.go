@@ -201,7 +201,7 @@ type Config struct {
 	Events bool
 
 	// Faults run at their times in this process, and Detail.Faults describes their effects. They imply Events. Unless
-	// the retry backoff is set, the producers retry every 10 ms, so that their pauses do not lengthen an outage.
+	// the retry backoff is set, the producers retry quickly, so that their pauses do not lengthen an outage.
 	Faults []Fault
 	// Undo runs once, when the load stops sending or Run fails. The run then waits for its responses and verifies.
 	Undo []Fault

@@ -44,7 +44,8 @@ func (c *Config) validateConsumeOnly() error {
 
 // measureForeign counts the records that other clients wrote. Their latency counts from their timestamps.
 func (l *load) measureForeign(e *epoch, records []*kgo.Record, seen offsetSet, now int64) {
-	timed, wall := now >= l.timedFrom.Load() && !l.stopped.Load(), l.clk.stamp(now)
+	timed := now >= l.timedFrom.Load() && now <= l.win.end.Load() && !l.stopped.Load()
+	wall := l.clk.stamp(now)
 	for _, r := range records {
 		switch {
 		case r.Attrs.IsControl():
@@ -75,9 +76,10 @@ func (s *session) followOffsets() {
 		if !s.cfg.FromStart {
 			listing, cancel := context.WithTimeout(s.sending, s.adminTimeout())
 			ends, err = s.loaded.Ends(listing)
-			if cancel(); err != nil { // the consumers report an outage
+			if cancel(); err != nil {
 				continue
 			}
+			s.listed.Store(s.clk.now())
 		}
 		left, err := s.unreadOffsets(ends, s.cfg.Groups > 0)
 		if s.offsetLag.Swap(left) != left {
@@ -90,6 +92,15 @@ func (s *session) followOffsets() {
 			s.stop()
 		}
 	}
+}
+
+// blindFor returns for how long the lag of a load without producers has been unknown, because the cluster does not list
+// its offsets. The consumers alone cannot tell such a cluster from an idle topic.
+func (s *session) blindFor(now int64) time.Duration {
+	if !s.cfg.ConsumeOnly || s.cfg.FromStart {
+		return 0
+	}
+	return max(0, time.Duration(now-max(s.listed.Load(), s.start))-2*collectEvery)
 }
 
 // writeConsumed writes the table for the result of a load without producers.

@@ -2,12 +2,14 @@ package loadgen
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"io"
 	"slices"
 	"strings"
 	"time"
 
+	"dyno/internal/sleep"
 	"dyno/internal/textfile"
 	"dyno/loadgen/internal/fault"
 )
@@ -42,14 +44,36 @@ func (c *Config) validateFaults() error {
 	if len(c.Faults)+len(c.Undo) > faultsMax {
 		return usage("a load can have at most %d commands", faultsMax)
 	}
+	end := c.Warmup + c.Duration
+	if c.Records > 0 && c.Rate > 0 && c.Profile.Arrivals == Uniform {
+		end += time.Duration(min(float64(c.Records)/c.Rate*1e9, float64(forever)))
+	}
 	for _, f := range c.Faults {
-		switch end := c.Warmup + c.Duration; {
+		switch {
+		case c.UntilSteady:
+			return usage("until-steady could end the load before its commands: give --duration")
 		case f.At < c.Warmup:
 			return usage("the command at %v falls into the warm-up, in which nothing is measured: times count from "+
 				"the start of the load, so give %v or more", f.At, c.Warmup)
-		case c.Duration > 0 && c.Backlog == 0 && f.At >= end:
-			return usage("the command at %v would never run, because the load ends at %v: raise --duration", f.At, end)
+		case end > c.Warmup && c.Backlog == 0 && f.At >= end:
+			return usage("the command at %v would never run, because the load ends at %v: load for longer", f.At, end)
 		}
+	}
+	return nil
+}
+
+// faultNotes warns if the records of a partition are too far apart to measure an outage precisely.
+func (c *Config) faultNotes(partitions int) []string {
+	if len(c.Faults) == 0 || c.Rate == 0 {
+		return nil
+	}
+	records := float64(partitions) // between two records of a partition
+	if run := c.Spread / c.sizes.buffer; run > 1 && !c.Workload.keyed() {
+		records *= float64(run)
+	}
+	if gap := time.Duration(records / c.Rate * 1e9); gap > 50*time.Millisecond {
+		return []string{fmt.Sprintf("a partition gets records only about every %v, so an outage can be off by that "+
+			"much: raise the rate, or lower sticky-bytes", gap.Round(time.Millisecond))}
 	}
 	return nil
 }
@@ -64,6 +88,16 @@ func (s *session) startFaults() {
 	}
 	s.meter = fault.NewMeter(s.faultTimes)
 	s.faults.Start(func() time.Duration { return time.Duration(s.clk.now() - s.start) })
+}
+
+// undoAtEnd ends the faults once the load is to stop sending. It does not wait for the senders, because the fault may
+// block them.
+func (s *session) undoAtEnd(ctx context.Context) {
+	for !s.draining.Load() && s.clk.now() < cmp.Or(s.end.Load(), never) && sleep.For(s.sending, sleepMax) {
+	}
+	if !s.renews(ctx) {
+		s.faults.Finish()
+	}
 }
 
 // measureFaults passes an interval to the meter.

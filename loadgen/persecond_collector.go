@@ -34,8 +34,8 @@ type collector struct {
 	lagMax        int64
 	live          liveState
 	sampled       int64        // the end of the last interval
-	roundStart    int64        // when the schedule of the current round began
 	offsetLag     atomic.Int64 // the lag with Config.ConsumeOnly
+	listed        atomic.Int64 // when that lag was last measured
 	change        atomic.Pointer[topicChange]
 	reachedSteady bool
 	backlog       *backlog // nil without Config.Backlog
@@ -53,7 +53,9 @@ func (s *session) collect(ctx context.Context) error {
 		case <-tick.C:
 		}
 		now := s.clk.now()
-		if now <= s.sampled { // the load has not started, because the consumers are still connecting
+		if over && now == s.sampled { // the last outcomes must count, even if the clock has not advanced
+			now++
+		} else if now <= s.sampled { // the load has not started, because the consumers are still connecting
 			continue
 		}
 		iv, err := s.sample(s.sampled, now)
@@ -100,6 +102,7 @@ func (s *session) sample(from, to int64) (*interval, error) {
 			s.lagMax = max(s.lagMax, *iv.Lag)
 		}
 	}
+	s.tally.oldest = max(s.tally.oldest, s.blindFor(to))
 	s.live.advance(moment{to, s.tally.waiting, s.tally.sum.Consumed}, s.liveLag())
 	return &iv, s.tally.add(iv)
 }

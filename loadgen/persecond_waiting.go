@@ -124,6 +124,9 @@ func (l *liveState) advance(now moment, lag int64) {
 	for len(l.readable) > 0 && l.readable[0].records <= l.before.consumed || len(l.readable) >= readableMax {
 		l.readable = l.readable[1:]
 	}
+	for i := len(l.readable) - 1; i >= 0 && l.readable[i].records > now.consumed+lag; i-- {
+		l.readable[i].records = now.consumed + lag // for example, a transaction was aborted
+	}
 	l.readable = append(l.readable, readableAt{now.at, now.consumed + lag})
 }
 
@@ -145,4 +148,15 @@ func (l *liveState) unreadAge() time.Duration {
 		}
 	}
 	return 0
+}
+
+// countUnread adds the records that were already unread a second ago to a histogram, by their age.
+func (l *liveState) countUnread(h *hdr.Histogram) {
+	counted := l.now.consumed
+	for _, r := range l.readable {
+		if age := l.now.at - r.at; r.records > counted && age > 0 {
+			_ = h.RecordValues(min(age, histHigh), r.records-counted) // the value is within the histogram's range
+			counted = r.records
+		}
+	}
 }

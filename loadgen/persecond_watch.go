@@ -92,7 +92,7 @@ func (s *session) due(iv *interval) int64 {
 	due := iv.Sent
 	if s.cfg.Rate > 0 && (iv.Backpressure > 0 || s.tally.blocked) {
 		a := newArrivals(s.cfg, 0)
-		each := a.countBy(float64(iv.EndNs-s.roundStart)) - a.countBy(float64(iv.StartNs-s.roundStart))
+		each := a.countBy(float64(iv.EndNs-s.start)) - a.countBy(float64(iv.StartNs-s.start))
 		due = max(due, int64(each*float64(s.cfg.Producers)))
 	}
 	usual := 2 * time.Duration(s.tally.total[seriesResponse].ValueAtPercentile(10))

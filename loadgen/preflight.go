@@ -50,7 +50,7 @@ func (s *session) preflight(ctx context.Context) error {
 	cfg.fitSpread(s.layout.Len())
 	first := s.earlier.rounds == 0
 	if first {
-		s.notes = append(s.notes, cfg.shapeNotes(s.layout)...)
+		s.notes = slices.Concat(s.notes, cfg.shapeNotes(s.layout), cfg.faultNotes(s.layout.Len()))
 	}
 	explicit := cfg.BatchBytes > 0
 	for i := range s.topics.List {
@@ -143,7 +143,7 @@ func (c *Config) fitSpread(partitions int) {
 	if c.Rate > 0 {
 		records = c.Rate * min(cmp.Or(c.Duration/sweepsMin, sweepEvery), sweepEvery).Seconds()
 	}
-	if c.Rate > 0 && len(c.Faults) > 0 && c.Linger == 0 {
+	if c.Rate > 0 && len(c.Faults) > 0 {
 		records = min(records, c.Rate*faultSweep.Seconds())
 	}
 	if c.Records > 0 {

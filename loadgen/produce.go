@@ -34,6 +34,7 @@ const (
 // sending begins, except that Config.UntilSteady and Config.Backlog move the end.
 type window struct {
 	start, warmEnd int64
+	resume         int64        // see windowStep
 	end            atomic.Int64 // 0 if Config.Records ends the run
 	records        int64        // number of records in the timed window, if Config.Records ends the run
 	faults         fault.Times
@@ -73,6 +74,7 @@ type producer struct {
 	slots   []slot
 	ledger  *proof.Ledger
 	draws   *draws
+	rare    *rareSizes // nil if there are none
 	rec     *recorder
 	watched bool // see Config.watched
 
@@ -114,9 +116,10 @@ type producer struct {
 
 func newProducer(l *load, id int, rec *recorder) *producer {
 	cfg, roster := l.cfg, l.roster()
+	common, rare := l.splitSizes(id)
 	p := &producer{
 		load: l, id: uint32(id), rec: rec, ctx: context.Background(),
-		slots:   newSlots(cfg.slots(), &cfg.Workload, cfg.Seed, uint64(id)),
+		slots: newSlots(cfg.slots(), &common, cfg.Seed, uint64(id)), rare: rare,
 		draws:   newDraws(&cfg.Workload, cfg.Seed, uint64(id)),
 		watched: cfg.watched(),
 		done:    make(chan struct{}),

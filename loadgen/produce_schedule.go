@@ -184,6 +184,9 @@ func (p *producer) followSchedule(ctx context.Context) (err error) {
 	}
 	defer func() { err = errors.Join(err, sl.close()) }()
 	a := newArrivals(l.cfg, int(p.id))
+	if l.win.resume > 0 {
+		a.count += math.Ceil(a.countBy(float64(l.win.resume - l.win.start)))
+	}
 	quota, timed := share(l.win.records, int(p.id), l.cfg.Producers), l.win.end.Load() > 0
 	var due [256]int64
 	var last int64

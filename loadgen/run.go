@@ -127,7 +127,10 @@ func (s *session) setUp(ctx context.Context, steps ...func(context.Context) erro
 // rounds sends and verifies the load. There is one round, unless a load without an end follows a change of its topics.
 func (s *session) rounds(ctx context.Context) (r *Result, err error) {
 	for {
-		if err = s.drive(ctx); err == nil {
+		if err = s.drive(ctx); !s.renews(ctx) {
+			s.faults.Finish()
+		}
+		if err == nil {
 			err = s.settle()
 		}
 		if err != nil {
@@ -136,6 +139,9 @@ func (s *session) rounds(ctx context.Context) (r *Result, err error) {
 		var v *Verification
 		if err = s.endErr; err == nil && s.crew.failure() == nil {
 			v, err = s.verify(ctx)
+		}
+		if found := s.earlier.found; v == nil && found != nil && !found.clean() {
+			v = found // a round that cannot be verified must not hide the findings of an earlier round
 		}
 		change := s.topicChange()
 		if s.gone() {

@@ -36,12 +36,13 @@ func (t *target) roster() roster {
 // waits.
 type load struct {
 	target
-	clk      *clock
-	part     part
-	run      uint64
-	facts    []topicFacts
-	contents *contents     // nil without samples
-	router   *shape.Router // nil without weights
+	clk         *clock
+	part        part
+	run         uint64
+	facts       []topicFacts
+	contents    *contents     // nil without samples
+	rarePayload []byte        // see rareSizes
+	router      *shape.Router // nil without weights
 
 	win       window
 	began     atomic.Int64 // when the senders started
@@ -131,7 +132,7 @@ func (l *load) close() {
 // openWindow sets the start and the end of the warm-up and the timed window.
 func (l *load) openWindow(w windowStep) {
 	l.win.start, l.win.warmEnd, l.win.records = w.Start, w.WarmEnd, l.cfg.Records
-	l.win.faults = w.Faults
+	l.win.resume, l.win.faults = w.Resume, w.Faults
 	l.timedFrom.Store(w.WarmEnd)
 	if l.cfg.Events {
 		l.witness.Begin()

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"sync"
 	"time"
 
@@ -29,6 +30,9 @@ func (s *session) drive(ctx context.Context) error {
 	if s.cfg.Warmup > 0 && s.earlier.rounds == 0 {
 		side.Go(s.markAfterWarmup)
 	}
+	if len(s.cfg.Faults)+len(s.cfg.Undo) > 0 {
+		side.Go(func() { s.undoAtEnd(ctx) })
+	}
 	if s.cfg.ConsumeOnly {
 		side.Go(s.followOffsets)
 	}
@@ -42,6 +46,7 @@ func (s *session) drive(ctx context.Context) error {
 	}
 	s.sentUntil = cmp.Or(s.until, s.clk.now())
 	s.draining.Store(true)
+	blind := s.blindFor(s.clk.now())
 	if !s.renews(ctx) { // Draining and verifying need a cluster that works again.
 		s.faults.Finish()
 	}
@@ -56,6 +61,13 @@ func (s *session) drive(ctx context.Context) error {
 	if side.Wait(); reached != nil && s.cfg.Groups > 0 {
 		drainErr = errors.Join(drainErr, s.joinCoverage(reached))
 	}
+	if blind > 0 {
+		s.unfinished = fmt.Errorf("%w: it listed no offsets in the last %.0f s of the load", ErrUnreachable,
+			(blind + 2*collectEvery).Seconds())
+	}
+	if s.cfg.ConsumeOnly && !s.cfg.FromStart {
+		s.live.countUnread(s.tally.total[seriesE2E])
+	}
 	if s.cfg.Warmup == 0 {
 		s.warm.at = s.clk.wallAt(s.start) // exclude the time in which the live consumers connected
 	}
@@ -69,9 +81,9 @@ func (s *session) drive(ctx context.Context) error {
 func (s *session) openWindow(ctx context.Context) error {
 	cfg := s.cfg
 	if s.earlier.rounds > 0 {
-		s.roundStart = s.clk.now() + int64(startDelay)
 		s.events.follow(s.layout, s.lead)
-		return s.crew.tell(ctx, windowStep{s.roundStart, s.warmEnd, s.steered.End, s.faultTimes})
+		resume := s.clk.now() + int64(startDelay)
+		return s.crew.tell(ctx, windowStep{s.start, s.warmEnd, s.steered.End, resume, s.faultTimes})
 	}
 	s.tally = newTally()
 	if cfg.measuresBrokers() {
@@ -99,9 +111,9 @@ func (s *session) openWindow(ctx context.Context) error {
 		s.events = newEvents(s.clk)
 		s.events.follow(s.layout, s.lead)
 	}
-	s.sampled, s.roundStart = s.start, s.start
+	s.sampled = s.start
 	s.startFaults()
-	if err := s.crew.tell(ctx, windowStep{s.start, s.warmEnd, s.steered.End, s.faultTimes}); err != nil {
+	if err := s.crew.tell(ctx, windowStep{s.start, s.warmEnd, s.steered.End, 0, s.faultTimes}); err != nil {
 		return err
 	}
 	s.end.Store(s.steered.End)

@@ -161,11 +161,16 @@ func (p *producer) setContents(s *slot) (header []byte, crc uint32) {
 		s.setSize(p.draws.size())
 	}
 	s.rec.Value, crc = s.value[:s.size], s.body
+	detached := s.size < proof.HeaderBytes
+	if value := p.rare.take(); value != nil {
+		s.rec.Value, crc, detached = value, proof.Checksum(0, value), true
+	} else if detached {
+		s.rec.Value = s.value[proof.HeaderBytes:][:s.size]
+	}
 	if c != nil {
 		crc = c.apply(s, p.sample(), crc)
 	}
-	if s.size < proof.HeaderBytes {
-		s.rec.Value = s.value[proof.HeaderBytes:][:s.size]
+	if detached {
 		s.addCopy(s.value)
 	}
 	if p.draws.key != nil || c != nil && len(c.Keys) > 0 {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"math/rand/v2"
 	"strconv"
 	"strings"
 
@@ -107,4 +108,49 @@ func (d *draws) size() int {
 	}
 	v := math.Exp(d.mu + d.sizes.Sigma*d.rng.NormFloat64())
 	return int(min(max(v, proof.HeaderBytes), float64(d.sizes.Max)))
+}
+
+// rareSizes sends the sizes of a mix that are too rare for a producer's record buffers, each of which has one size.
+// Such a value is a part of a buffer that all producers share, and carries its header in a record header.
+type rareSizes struct {
+	draws
+	share, due float64
+	payload    []byte
+	next       int // the offset of the next value in the payload
+}
+
+// slotsEach is the number of record buffers that a range of sizes needs to keep its share.
+const slotsEach = 8
+
+// splitSizes returns the workload for a producer's record buffers, and the producer's rare sizes or nil.
+func (l *load) splitSizes(producer int) (Workload, *rareSizes) {
+	w, slots := l.cfg.Workload, l.cfg.slots()
+	if w.Size.Mix == nil || slots == 1 || len(w.Samples.values()) > 0 {
+		return w, nil
+	}
+	r := &rareSizes{due: shape.Spaced(uint64(producer))}
+	if w.Size.Mix, r.sizes.Mix, r.share = w.Size.Mix.Split(slotsEach / float64(slots)); r.sizes.Mix == nil {
+		return w, nil
+	}
+	if l.rarePayload == nil { // larger than a batch, so that a codec finds no repeated value
+		l.rarePayload = make([]byte, r.sizes.max()+2*batchBytes)
+		fillBody(l.rarePayload, bodyCell, w.Compressibility, rand.NewChaCha8([32]byte{2}))
+	}
+	r.payload, r.spaced = l.rarePayload, r.due
+	return w, r
+}
+
+// take returns the next record's value if that record has a rare size, and nil otherwise. r may be nil.
+func (r *rareSizes) take() []byte {
+	if r == nil {
+		return nil
+	} else if r.due += r.share; r.due < 1 {
+		return nil
+	}
+	size := r.size()
+	if r.due--; r.next+size > len(r.payload) {
+		r.next = 0
+	}
+	r.next += size
+	return r.payload[r.next-size : r.next]
 }

@@ -151,9 +151,10 @@ func (fl *loadFlags) apply(cmd *cobra.Command, cfg *loadgen.Config) (err error) 
 	if fl.read {
 		return fl.applyRead(cmd, cfg)
 	}
-	if err := cmp.Or(fl.faults.apply(cmd, cfg), applyNoProducers(cmd, cfg)); err != nil {
+	if err := fl.faults.apply(cmd, cfg); err != nil {
 		return err
 	}
+	cfg.ConsumeOnly = cmd.Flags().Changed("producers") && cfg.Producers == 0
 	if rate := cmd.Flag("rate"); rate.Value.String() == "-1" && !cmd.Flags().Changed("saturate") {
 		rate.Changed = false                    // Kafka's --throughput -1
 		_ = cmd.Flags().Set("saturate", "true") // the value is valid
@@ -173,7 +174,10 @@ func (fl *loadFlags) apply(cmd *cobra.Command, cfg *loadgen.Config) (err error) 
 	if fl.workload == "" && cmd.Flags().Changed("workload") && !paced && !fl.saturate {
 		return usageError("--workload is empty: name a file, or give --rate, --closed-loop or --saturate")
 	}
-	return readShapes(cmd, fl.workload, cfg, cmd.Flags().Changed)
+	if err := readShapes(cmd, fl.workload, cfg, cmd.Flags().Changed); err != nil || !cfg.ConsumeOnly {
+		return err
+	}
+	return refuseFlags(cmd, "a load with 0 producers")
 }
 
 func printWorkloadNotes(cmd *cobra.Command, path string, notes []string) {
@@ -197,13 +201,6 @@ func refuseFlags(cmd *cobra.Command, reason string, more ...string) error {
 			name += "; to slow the consumers down, give --processing-time"
 		}
 		return usageError("%s sends nothing: omit --%s", reason, name)
-	}
-	return nil
-}
-
-func applyNoProducers(cmd *cobra.Command, cfg *loadgen.Config) error {
-	if cfg.ConsumeOnly = cmd.Flags().Changed("producers") && cfg.Producers == 0; cfg.ConsumeOnly {
-		return refuseFlags(cmd, "--producers 0")
 	}
 	return nil
 }

@@ -92,8 +92,10 @@ func (d *Document) set(dst reflect.Value, e entry, root reflect.Type, path strin
 type Inline string
 
 func (d *Document) inline(e entry, depth int) (string, error) {
-	if text, ok := textOf(e.value); ok {
+	if text, ok := textOf(e.value); ok && e.value.Type() != ast.NullType {
 		return text, nil
+	} else if ok {
+		return "", d.fail(e.key, "%s: an item has no value", e.name)
 	}
 	children, separator := d.children(e.value), ","
 	_, keyed := e.value.(ast.MapNode)

@@ -101,7 +101,7 @@ func shortfalls(r *loadgen.Result) (list []string) {
 	}
 	for _, f := range r.Detail.Faults {
 		if f.Ran && !f.Undo && f.Recovery == nil {
-			list = append(list, fmt.Sprintf("the load did not recover from the command at %v", f.At))
+			list = append(list, fmt.Sprintf("the load showed no recovery from the command at %v", f.At))
 		}
 	}
 	return list
@@ -146,7 +146,10 @@ func (o *LoadOutcome) Verdict() LoadVerdict {
 		v.Headline, v.result = v.Headline+", but "+counted, record.Unclear
 	}
 	if o.Interrupted && v.ExitCode != exitViolation {
-		if v.ExitCode, v.Headline = exitIncomplete, o.Problem+"; until then, "+v.Headline; v.result == record.OK {
+		if v.Headline = "until then, " + v.Headline; v.result == record.OK && len(o.Limits) == 0 {
+			v.Headline = ""
+		}
+		if v.ExitCode, v.Headline = exitIncomplete, Join(o.Problem, v.Headline); v.result == record.OK {
 			v.result = record.Unclear
 		}
 	}

@@ -55,7 +55,7 @@ func LoadFigures(r *loadgen.Result) (list []LoadFigure) {
 	}
 	count("consumed", "", "consumed", r.Consumed)
 	for i, n := range []*int64{r.Lost, r.Duplicated, r.Reordered, r.Corrupted} {
-		count(faults[i], "lower", faults[i], n)
+		count(harms[i], "lower", harms[i], n)
 	}
 	add("throttled", "ns", "lower", "throttled by a quota", float64(r.Throttled))
 	add("client_cpu", "ns", "lower", "CPU time of the generator", r.ClientCPUS*1e9)

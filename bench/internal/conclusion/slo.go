@@ -143,7 +143,7 @@ func (l *Limit) unmeasurable(cfg *loadgen.Config) string {
 		return "the load requests no rate; add --rate"
 	case (kind == "e2e" || kind == "lag") && cfg.Consumers == 0 && cfg.Groups == 0 && cfg.Pipeline.Topic == "":
 		return "the load has no consumers; add --consumers or --groups"
-	case slices.Contains(faults, kind) && !cfg.Verify && !cfg.VerifyLive && cfg.Pipeline.Topic == "":
+	case slices.Contains(harms, kind) && !cfg.Verify && !cfg.VerifyLive && cfg.Pipeline.Topic == "":
 		return "the load verifies no records; add --verify"
 	}
 	return ""
@@ -182,10 +182,12 @@ func (l Limit) compare(r *loadgen.Result) JudgedLimit {
 	}
 	switch {
 	case measured:
+	case strings.HasPrefix(name, "e2e_") && r.Detail.Mode == ModeConsume:
+		return JudgedLimit{Limit: l, Found: "not measured, because no record arrived"}
 	case strings.HasPrefix(name, "e2e_"):
 		return JudgedLimit{Limit: l, Found: "not measured, because the consumers did not receive every record"}
 	case name == "recovery" && len(r.Detail.Faults) > 0 && r.Detail.Faults[0].Ran:
-		return JudgedLimit{Limit: l, Found: "the load did not recover before it ended"}
+		return JudgedLimit{Limit: l, Found: "the load showed no recovery before it ended"}
 	default:
 		return JudgedLimit{Limit: l, Found: "not measured"}
 	}

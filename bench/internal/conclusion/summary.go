@@ -190,7 +190,7 @@ func safetyOf(run *record.Run) Judgement {
 				continue
 			}
 			acked, unchecked = acked+rep.Values["acked"], unchecked+rep.Values[ValueUnchecked]
-			for _, name := range faults {
+			for _, name := range harms {
 				if wrong[name] += rep.Values[name]; rep.Values[name] > 0 && !slices.Contains(where, arm.Name) {
 					where = append(where, arm.Name)
 				}
@@ -198,7 +198,7 @@ func safetyOf(run *record.Run) Judgement {
 		}
 	}
 	var found []string
-	for _, name := range faults {
+	for _, name := range harms {
 		if wrong[name] > 0 {
 			found = append(found, Grouped(wrong[name])+" "+name)
 		}
@@ -230,8 +230,8 @@ func UncheckedText(unchecked, acked float64) string {
 		"the other records were read once, in order and unchanged", Grouped(unchecked), Grouped(acked))
 }
 
-// faults names the counters of records that failed verification.
-var faults = []string{"lost", "duplicated", "reordered", "corrupted"}
+// harms names the counters of records that failed verification.
+var harms = []string{"lost", "duplicated", "reordered", "corrupted"}
 
 // The constant disturbed is a fraction of the CPU time. If other processes used more than this fraction, a measurement
 // is too distorted to compare. The lab uses the same threshold to decide that a machine is busy.

@@ -46,11 +46,13 @@ func LoadAnswer(r *loadgen.Result, o *LoadOutcome) Answer {
 		a.Figures[1].Range = fmt.Sprintf("the generator's own machine paused: p99 %s, max %s",
 			Milliseconds(float64(p.P99)), Milliseconds(float64(p.Max)))
 	}
-	for _, name := range []string{"outage", "recovery"} {
-		if f, ok := FindFigure(figures, name); ok {
-			value, unit, _ := strings.Cut(f.String(), " ")
-			a.Figures = append(a.Figures, Headline{Value: value, Unit: unit, About: f.Title})
+	if outage, ok := FindFigure(figures, "outage"); ok {
+		about := "no recovery"
+		if recovery, ok := FindFigure(figures, "recovery"); ok {
+			about = fmt.Sprint("recovered within ", recovery)
 		}
+		value, unit, _ := strings.Cut(outage.String(), " ")
+		a.Figures = append(a.Figures, Headline{Value: value, Unit: unit, About: outage.Title + "; " + about})
 	}
 	if missed := o.Missed(); missed != "" && verdict.ExitCode != exitMissed {
 		a.Judgements = append(a.Judgements, Judgement{record.Failed, "SLO missed", missed})

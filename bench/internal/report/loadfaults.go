@@ -15,8 +15,8 @@ func (l *loadDir) faults() section {
 		"the p99 of the response and end-to-end times is at most twice its value before the command, plus 50 ms."}}
 	t := draw.Table{Head: []string{"fault", "at", "outage", "p99 before", "p99 during", "recovery", "lost",
 		"duplicated"}}
-	commands := draw.Table{Title: "Commands", Head: []string{"fault", "took", "result", "command", "last output"},
-		Words: 2}
+	commands := draw.Table{Title: "Commands", Head: []string{"fault", "took", "result", "command"}, Words: 3}
+	outputs := draw.Table{Title: "The end of each output", Head: []string{"fault", "output"}, Words: 1}
 	or := func(d *time.Duration, format func(float64) string) string {
 		if d == nil {
 			return "-"
@@ -35,7 +35,7 @@ func (l *loadDir) faults() section {
 		case !f.Ran:
 			result = "did not run"
 		case f.Failure != "":
-			result = "FAILED: " + clip(f.Failure)
+			result = "FAILED"
 		}
 		if f.Ran && f.Recovery == nil {
 			recovery = "not recovered"
@@ -47,12 +47,15 @@ func (l *loadDir) faults() section {
 				or(f.Before, conclusion.Milliseconds), or(f.During, conclusion.Milliseconds), recovery, count(f.Lost),
 				count(f.Duplicated)})
 		}
-		output := []rune(f.Output)
 		commands.Rows = append(commands.Rows, []string{name, conclusion.Seconds(float64(f.Took)), result,
-			clip(f.Command), string(output[max(0, len(output)-300):])})
+			clip(f.Command)})
+		if output := []rune(conclusion.Join(f.Output, f.Failure)); len(output) > 0 {
+			outputs.Rows = append(outputs.Rows, []string{name, string(output[max(0, len(output)-300):])})
+		}
 	}
 	s.table(t)
 	s.table(commands)
+	s.table(outputs)
 	return s
 }
 

@@ -60,14 +60,16 @@ func TestEffects(t *testing.T) {
 		stalls   []fault.Span
 		want     string // the outage and the recovery of each command
 	}{
-		"no effect":          {fault.Times{10 * second}, nil, "0s 0s;"},
-		"a short outage":     {fault.Times{10 * second}, []fault.Span{{10_000, 10_200}}, "200ms 200ms;"},
-		"a late effect":      {fault.Times{10 * second}, []fault.Span{{25_000, 28_000}}, "3s 18s;"},
-		"a late hiccup":      {fault.Times{10 * second}, []fault.Span{{10_000, 11_000}, {30_000, 30_200}}, "1s 1s;"},
-		"an earlier outage":  {fault.Times{10 * second}, []fault.Span{{3000, 3020}}, "0s 0s;"},
-		"no recovery":        {fault.Times{10 * second}, []fault.Span{{38_000, 39_500}}, "1.5s never;"},
-		"the same time":      {fault.Times{10 * second, 10 * second}, []fault.Span{{10_000, 12_000}}, "2s 2s;2s 2s;"},
-		"a repair meanwhile": {fault.Times{10 * second, 12 * second}, []fault.Span{{10_000, 15_000}}, "5s 5s;0s 3s;"},
+		"no effect":      {fault.Times{10 * second}, nil, "0s 0s;"},
+		"a short outage": {fault.Times{10 * second}, []fault.Span{{10_000, 10_200}}, "200ms 200ms;"},
+		"a late effect":  {fault.Times{10 * second}, []fault.Span{{25_000, 28_000}}, "3s 18s;"},
+		"a late hiccup": {fault.Times{10 * second}, []fault.Span{{10_000, 11_000}, {30_000, 30_200}},
+			"1s 1s;"},
+		"a late, short outage": {fault.Times{10 * second}, []fault.Span{{30_000, 30_400}}, "400ms 0s;"},
+		"an earlier outage":    {fault.Times{10 * second}, []fault.Span{{3000, 3020}}, "0s 0s;"},
+		"no recovery":          {fault.Times{10 * second}, []fault.Span{{38_000, 39_500}}, "1.5s never;"},
+		"the same time":        {fault.Times{10 * second, 10 * second}, []fault.Span{{10_000, 12_000}}, "2s 2s;2s 2s;"},
+		"a repair meanwhile":   {fault.Times{10 * second, 12 * second}, []fault.Span{{10_000, 15_000}}, "5s 5s;0s 3s;"},
 		"two faults": {fault.Times{10 * second, 13 * second}, []fault.Span{{10_000, 10_300}, {13_000, 15_000}},
 			"300ms 300ms;2s 2s;"},
 	} {

@@ -9,8 +9,8 @@ import (
 const (
 	// A p99 is normal up to twice its value before the command, plus this margin.
 	margin = 50 * time.Millisecond
-	// After an outage of this length or a failed record, a load counts as disturbed however late that happens. This is
-	// also the limit of a normal p99 if nothing was measured before the command.
+	// After a failed record, or an outage or end-to-end p99 of this length, a load counts as disturbed however late
+	// that happens. This is also the limit of a normal p99 if nothing was measured before the command.
 	severe = 500 * time.Millisecond
 	// calmSeconds ends the observation of a command. Later hiccups that are not severe have other causes.
 	calmSeconds = 5
@@ -63,6 +63,7 @@ func p99(h *hdr.Histogram) *time.Duration {
 // effect is the state of one command.
 type effect struct {
 	begun, observed bool
+	tried           bool // a record has had an outcome since the command
 	before, during  *time.Duration
 	limit, e2eLimit time.Duration
 	// disturbed holds the response times up to the last disturbed second, and since holds the later ones.
@@ -83,7 +84,7 @@ func NewMeter(commands Times) *Meter {
 func (m *Meter) Add(sec *Second) {
 	quiet := sec.Waiting < severe
 	for i, at := range m.commands {
-		if at >= sec.To {
+		if at >= sec.To-sliceLength { // A second that has only just begun to see the command belongs to the baseline.
 			break
 		}
 		e, outage := &m.effects[i], sec.Outages[m.commands.period(at, 0)]
@@ -93,7 +94,8 @@ func (m *Meter) Add(sec *Second) {
 			_, e.e2eLimit = m.e2e.limit()
 		}
 		superseded := m.commands[m.commands.period(sec.To-1, 0)] > at
-		if outage.length() >= max(severe, e.limit) || !superseded && sec.Responses.lastAbove(failed-1) > at {
+		e.outage, e.tried = max(e.outage, outage.length()), e.tried || len(sec.Responses) > 0
+		if outage.length() >= max(severe, e.limit) || !superseded && e.severeOtherwise(sec, at) {
 			e.observed = true
 		} else if superseded && e.recovered {
 			e.observed = false // the next command explains what follows
@@ -118,6 +120,12 @@ func (m *Meter) addBaseline(sec *Second) {
 	}
 }
 
+// severeOtherwise reports whether records have failed since a time, or the consumers are severely late.
+func (e *effect) severeOtherwise(sec *Second, at int64) bool {
+	late, p := max(severe, e.e2eLimit), p99(sec.E2E)
+	return sec.Responses.lastAbove(failed-1) > at || sec.Unread > late || p != nil && *p > late
+}
+
 // disturbedUntil returns when the load was last disturbed in a second, or 0.
 func (e *effect) disturbedUntil(sec *Second, outage Span) int64 {
 	if sec.Waiting > e.limit || sec.Unread > e.e2eLimit {
@@ -134,13 +142,12 @@ func (e *effect) disturbedUntil(sec *Second, outage Span) int64 {
 }
 
 func (e *effect) add(sec *Second, outage Span, at int64, busy bool) {
-	e.outage = max(e.outage, outage.length())
 	e.since.Merge(sec.Response)
 	if until := e.disturbedUntil(sec, outage); until > at {
 		e.disturbed.Merge(e.since)
 		e.since.Reset()
 		e.until, e.recovered, e.calm = until, false, 0
-	} else if sec.Sending && sec.From >= at {
+	} else if sec.Sending && sec.From >= at && len(sec.Responses)+len(sec.Reads) > 0 { // silence proves nothing
 		if e.recovered, e.calm = true, e.calm+1; busy {
 			e.calm = 0
 		}
@@ -158,7 +165,7 @@ func (m *Meter) Fill(results []Result, responses bool) {
 		if !r.Ran || !e.begun {
 			continue
 		}
-		if r.Before, r.During = e.before, e.during; responses {
+		if r.Before, r.During = e.before, e.during; responses && e.tried {
 			r.Outage = &e.outage
 		}
 		if e.recovered {

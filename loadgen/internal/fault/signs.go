@@ -72,7 +72,7 @@ func (s *Signs) noteOutage(command int, outage Span) {
 
 // Partition follows the outcomes of one producer's records in one partition.
 type Partition struct {
-	acked   int64 // when the last record was acknowledged
+	heard   int64 // when the last record had its outcome
 	failing int64 // since when all records have failed; 0 after an acknowledgement
 }
 
@@ -82,11 +82,11 @@ const inFlight = 250 * time.Millisecond
 // Note adds the outcome of a record to the signs. The record was scheduled at intended, and could leave at ready.
 func (p *Partition) Note(s *Signs, commands Times, intended, ready, now int64, acked bool) {
 	since := p.failing
-	if since == 0 {
-		since = max(ready, p.acked)
+	if since == 0 || acked && ready > p.heard { // After the last failure, the partition may have been idle but well.
+		since = max(ready, p.heard)
 	}
-	if acked {
-		p.acked, p.failing = now, 0
+	if p.heard = now; acked {
+		p.failing = 0
 		s.Responses.Note(now, time.Duration(now-intended))
 	} else {
 		p.failing = since

@@ -114,3 +114,27 @@ func (s *Sizes) String() string {
 	}
 	return strings.Join(list, ", ")
 }
+
+// Split separates the ranges with less than the given share. It returns both parts as distributions, and the share of
+// the second part. That part is nil if it is empty. The most frequent range is never rare.
+func (s *Sizes) Split(least float64) (common, rare *Sizes, rareShare float64) {
+	byShare := func(a, b SizeRange) int { return cmp.Compare(a.Share, b.Share) }
+	least = min(least, slices.MaxFunc(s.Ranges, byShare).Share)
+	for _, r := range s.Ranges {
+		if r.Share < least {
+			rareShare += r.Share
+		}
+	}
+	if rareShare == 0 {
+		return s, nil, 0
+	}
+	common, rare = &Sizes{}, &Sizes{}
+	for _, r := range s.Ranges {
+		if r.Share < least {
+			rare.Ranges = append(rare.Ranges, SizeRange{r.From, r.To, r.Share / rareShare})
+		} else {
+			common.Ranges = append(common.Ranges, SizeRange{r.From, r.To, r.Share / (1 - rareShare)})
+		}
+	}
+	return common, rare, rareShare
+}
