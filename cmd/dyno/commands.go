@@ -8,7 +8,7 @@ import "github.com/spf13/cobra"
 var subcommands = []func() *cobra.Command{
 	newBenchCommand, newHistoryCommand, newBisectCommand, newCompareCommand, newGateCommand, newInitCommand,
 	newTrialsCommand,
-	newExperimentCommand, newLoadCommand, newMaxrateCommand, newReplayCommand, newReportCommand,
+	newExperimentCommand, newLoadCommand, newLearnCommand, newMaxrateCommand, newReplayCommand, newReportCommand,
 	newAgentCommand, newUnpackCommand,
 	newTopicCommand, newGroupCommand, newUserCommand, newACLCommand, newQuotaCommand,
 	newUpCommand, newFormatCommand, newServeCommand, newClusterCommand, newBackupCommand,

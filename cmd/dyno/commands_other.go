@@ -6,8 +6,8 @@ import "github.com/spf13/cobra"
 
 // subcommands lists the commands that need no broker. Brokers, and the benchmarks that start them, run only on Linux.
 var subcommands = []func() *cobra.Command{
-	newLoadCommand, newReportCommand, newAgentCommand, newUnpackCommand, newTopicCommand, newGroupCommand,
-	newUserCommand, newACLCommand, newQuotaCommand,
+	newLoadCommand, newLearnCommand, newReportCommand, newAgentCommand, newUnpackCommand, newTopicCommand,
+	newGroupCommand, newUserCommand, newACLCommand, newQuotaCommand,
 }
 
 // noResults is the output of `dyno report` if there are no results.
