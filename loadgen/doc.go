@@ -94,6 +94,7 @@
 //	run*.go                   Run and the session; the warm-up and the drain; one process's senders (the type load)
 //	topics*.go                creating and deleting the run's topics, and following their changes
 //	faults.go                 the commands that run during a load, and their effects
+//	learn*.go                 func Learn, which writes a workload file from the traffic of existing topics
 //	preflight*.go             the checks before anything is sent
 //	generator_capacity.go     measuring the generator's own maximum rate
 //	agent*.go                 the session's loads, the requests that it makes of them, and the agent's side
@@ -111,6 +112,6 @@
 //
 // The internal packages are login (TLS and SASL settings), client (topic administration and client diagnostics), proof
 // (the record header and the ledger of outcomes), shape (size mixes, rate curves and weights), fault (running commands
-// and measuring their effects), timeline (the log of events), rpc (calls to an agent) and nullsink (the fake broker
-// that measures the generator's capacity).
+// and measuring their effects), learn (sampling topics and fitting a workload), timeline (the log of events), rpc
+// (calls to an agent) and nullsink (the fake broker that measures the generator's capacity).
 package loadgen
