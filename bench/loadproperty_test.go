@@ -105,7 +105,7 @@ func (s *scenario) config(t *testing.T, c *simCluster) loadgen.Config {
 		cfg.Profile = loadgen.Profile{Arrivals: loadgen.Arrivals(s.pace), BurstPeriod: 2300 * time.Millisecond,
 			BurstDuty: 0.4}
 	case "curve":
-		if err := cfg.SetShape("rate-curve", "100,300,200"); err != nil {
+		if err := cfg.SetShape("rate-curve", "4,5,3"); err != nil { // an outage needs at least simRate
 			t.Fatal(err)
 		}
 	case "closed":

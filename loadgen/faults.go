@@ -71,9 +71,9 @@ func (c *Config) faultNotes(partitions int) []string {
 	if run := c.Spread / c.sizes.buffer; run > 1 && !c.Workload.keyed() {
 		records *= float64(run)
 	}
-	if gap := time.Duration(records / c.Rate * 1e9); gap > 50*time.Millisecond {
+	if gap := max(time.Duration(records/c.Rate*1e9), c.Linger); gap > 50*time.Millisecond {
 		return []string{fmt.Sprintf("a partition gets records only about every %v, so an outage can be off by that "+
-			"much: raise the rate, or lower sticky-bytes", gap.Round(time.Millisecond))}
+			"much: raise the rate, or lower linger and sticky-bytes", gap.Round(time.Millisecond))}
 	}
 	return nil
 }

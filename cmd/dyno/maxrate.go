@@ -175,5 +175,8 @@ func (fl *maxrateFlags) applyLoad(cmd *cobra.Command, cfg *bench.MaxrateConfig) 
 			return usageError("--%s %s: want more than 0", name, f.Value)
 		}
 	}
+	if s := &cfg.Search; !cmd.Flags().Changed("lowest") && s.Start > 0 {
+		s.Lowest = min(s.Lowest, s.Start)
+	}
 	return nil
 }

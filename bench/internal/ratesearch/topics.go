@@ -82,7 +82,7 @@ func (t *topics) manage(load loader) loader {
 		}
 		if spec.Live = !t.retain(ctx, &spec); spec.Live {
 			t.lab.CautionOnce("some trials may have exceeded the topic's retention.bytes, so they were verified " +
-				"during their load, which adds a consumer")
+				"during their load, which adds a consumer; a new topic with --create --delete avoids that")
 		}
 		res, values, err := load(ctx, name, spec)
 		if err != nil {

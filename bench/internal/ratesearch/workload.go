@@ -53,6 +53,10 @@ func (c *Config) ReadWorkload(path string, given func(flag string) bool) (notes 
 	if len(c.SLO) == 0 {
 		notes = append(notes, c.takeLimits(load.Limits)...)
 	}
+	if load.Linger >= 10*time.Millisecond {
+		notes = append(notes, fmt.Sprintf("the linger of %v is part of every latency, so the SLO must allow for it",
+			load.Linger))
+	}
 	if load.Transactions {
 		load.CommitEvery = cmp.Or(load.CommitEvery, commitEveryDefault)
 	} else if load.CommitEvery != 0 {

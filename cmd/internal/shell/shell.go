@@ -34,8 +34,8 @@ const (
 	relay = `trap "" TERM INT HUP; { cat; exec cat >/dev/null; } <&3 &`
 	// trigger runs its argument after a line of input. If dyno is killed, the input ends, which has the same effect.
 	trigger = `trap "" TERM INT HUP; read -r _; trap - TERM INT HUP; exec sh -c "$1" </dev/null`
-	// tether runs its argument at once. If its input ends without a line, dyno was killed, and the command is stopped.
-	tether = `exec 3<&0; (read -r _ <&3 || kill -TERM 0 &) >/dev/null 2>&1; exec sh -c "$1" </dev/null 3<&-`
+	// tether runs its argument at once. If its input ends without a line, dyno was killed, and so is the command.
+	tether = `exec 3<&0; (read -r _ <&3 || kill -KILL 0 &) >/dev/null 2>&1; exec sh -c "$1" </dev/null 3<&-`
 )
 
 var errEndless = fmt.Errorf("it printed more than %d MiB, and was stopped", outputMax>>20)

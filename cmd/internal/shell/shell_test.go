@@ -97,7 +97,7 @@ func TestArmedCommandRunsWithoutItsOwner(t *testing.T) {
 
 // A fault does not outlive this process, because it would outlast its undo command.
 func TestRunningCommandEndsWithItsOwner(t *testing.T) {
-	a, err := start(tether, "sleep 999", time.Hour)
+	a, err := start(tether, "trap '' TERM; sleep 999", time.Hour)
 	if err != nil {
 		t.Fatal(err)
 	}
