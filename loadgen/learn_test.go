@@ -15,6 +15,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -23,14 +24,16 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"dyno/internal/dialer"
 	"dyno/loadgen"
-	"dyno/loadgen/internal/loadtest"
 )
 
-// learnLab is a fake cluster with the topics t, u and replay. It counts the bytes that it sends.
+// learnLab is a fake cluster with the topics t, u and replay, on an in-memory network and a simulated clock. It counts
+// the bytes that it sends.
 type learnLab struct {
 	*testing.T
 	cluster *kfake.Cluster
+	network kfake.VirtualNetwork
 	sent    atomic.Int64
 	out     string
 	start   time.Time // a minute ago
@@ -56,14 +59,22 @@ func (c learnConn) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-func newLearnLab(t *testing.T) *learnLab {
-	l := &learnLab{T: t, out: filepath.Join(t.TempDir(), "traffic.yaml"), start: time.Now().Add(-time.Minute)}
-	l.cluster = loadtest.Cluster(t, kfake.SeedTopics(2, "u"), kfake.SeedTopics(4, "replay"),
-		kfake.AllowAutoTopicCreation(), kfake.ListenFn(func(network, address string) (net.Listener, error) {
-			listener, err := net.Listen(network, address)
-			return learnListener{listener, &l.sent}, err
-		}))
-	return l
+// inLearnLab runs a test in a new lab.
+func inLearnLab(t *testing.T, test func(l *learnLab)) {
+	synctest.Test(t, func(t *testing.T) {
+		l := &learnLab{T: t, out: filepath.Join(t.TempDir(), "traffic.yaml"), start: time.Now().Add(-time.Minute)}
+		l.cluster = kfake.MustCluster(kfake.Ports(9092), kfake.SeedTopics(4, "t", "replay"), kfake.SeedTopics(2, "u"),
+			kfake.AllowAutoTopicCreation(), kfake.ListenFn(func(network, address string) (net.Listener, error) {
+				listener, err := l.network.Listen(network, address)
+				return learnListener{listener, &l.sent}, err
+			}))
+		t.Cleanup(l.cluster.Close)
+		test(l)
+	})
+}
+
+func runInLearnLab(t *testing.T, name string, test func(l *learnLab)) {
+	t.Run(name, func(t *testing.T) { inLearnLab(t, test) })
 }
 
 func (l *learnLab) must(err error) {
@@ -75,6 +86,7 @@ func (l *learnLab) must(err error) {
 
 func (l *learnLab) client(opts ...kgo.Opt) *kgo.Client {
 	cl, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(l.cluster.ListenAddrs()...), kgo.ManualFlushing(),
+		kgo.Dialer(l.network.DialContext),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(kgo.NoCompression())}, opts...)...)
 	l.must(err)
 	l.Cleanup(cl.Close)
@@ -103,8 +115,8 @@ func (l *learnLab) fill(cl *kgo.Client, n int, change func(i int, r *kgo.Record)
 
 func (l *learnLab) learn(ctx context.Context, topics string, opts loadgen.LearnOptions) (string, error) {
 	opts.Out, opts.ReadRate = l.out, cmp.Or(opts.ReadRate, 1<<40)
-	summary, err := loadgen.Learn(ctx, loadgen.Config{Brokers: l.cluster.ListenAddrs(), Topic: topics,
-		ConnectTimeout: time.Minute}, opts)
+	summary, err := loadgen.Learn(dialer.With(ctx, l.network.DialContext),
+		loadgen.Config{Brokers: l.cluster.ListenAddrs(), Topic: topics}, opts)
 	l.Logf("%s%v", summary, err)
 	return strings.Join(strings.Fields(summary), " "), err
 }
@@ -204,26 +216,28 @@ func TestLearnRoundTrip(t *testing.T) {
 		"snappy": {kgo.SnappyCompression(), "zipf", 0},
 		"none":   {kgo.NoCompression(), "none", 3 << 20}, // a sample
 	} {
-		t.Run(name, func(t *testing.T) {
-			l := newLearnLab(t)
+		runInLearnLab(t, name, func(l *learnLab) {
 			l.fillOrders(c.codec, c.keys != "none")
 			cfg := l.learnt("t", loadgen.LearnOptions{MaxBytes: c.maxBytes})
 			file, _ := os.ReadFile(l.out)
-			if bytes.Contains(file, []byte("SECRET")) || bytes.Contains(file, []byte("instead of")) ||
+			if bytes.Contains(file, []byte("SECRET")) || bytes.Contains(file, []byte("the workload stores")) ||
 				cfg.Compression != name || cmp.Or(cfg.Workload.Keys.Kind, "none") != c.keys {
-				t.Errorf("want no content, no miss, the codec %s and the keys %s:\n%s", name, c.keys, file)
+				l.Errorf("want no content, no miss, the codec %s and the keys %s:\n%s", name, c.keys, file)
 			}
 			l.near("the rate", cfg.Rate, 2000, 0.01)
 			l.near("the duration", cfg.Duration.Seconds(), 6, 0.01)
 			for step, want := range []float64{3000, 3000, 1500, 1500, 1500, 1500} {
 				l.near("a step of the curve", cfg.Profile.Curve.Rates[step], want, 0.01)
 			}
-			// The replay is faster than the source. It ends after a count, so a busy machine cannot shorten it.
-			cfg.Rate, cfg.Linger = 20*cfg.Rate, cfg.Linger/20
-			cfg.Profile.Curve, cfg.Duration, cfg.Records, cfg.BufferedBytesMax = nil, 0, 12_000, 4<<20
-			loadtest.RunClean(t, cfg)
+			cfg.Duration, cfg.Records, cfg.BufferedBytesMax = 0, 12_000, 4<<20
+			cfg.Profile.Curve = nil
+			r, err := loadgen.Run(dialer.With(l.Context(), l.network.DialContext), cfg)
+			if l.must(err); r.Acked != 12_000 || r.Violation() != "" {
+				l.Fatalf("%d records are acknowledged, violation %q", r.Acked, r.Violation())
+			}
 			replay := l.measure("replay", 12_000)
 			for what, want := range l.measure("t", 12_000) {
+				l.Logf("%s: replay %.4g, source %.4g", what, replay[what], want)
 				l.near(what, replay[what], want, 0.1)
 			}
 		})
@@ -231,131 +245,140 @@ func TestLearnRoundTrip(t *testing.T) {
 }
 
 func TestLearnIsBoundedAndReadOnly(t *testing.T) {
-	l := newLearnLab(t)
-	cl := l.client()
-	l.fill(cl, 8000, func(_ int, r *kgo.Record) { r.Value = make([]byte, 500) })
-	l.fill(cl, 2, func(_ int, r *kgo.Record) { r.Topic, r.Value = "u", make([]byte, 900_000) })
-	for group, topic := range map[string]string{"a": "t", "b": "t", "c": "u"} {
-		offsets := kadm.Offsets{}
-		offsets.AddOffset(topic, 0, 1, -1)
-		l.must(kadm.NewClient(cl).CommitAllOffsets(t.Context(), group, offsets))
-	}
-	cl.Close()
-	l.cluster.Control(func(r kmsg.Request) (kmsg.Response, error, bool) {
-		l.cluster.KeepControl()
-		metadata, _ := r.(*kmsg.MetadataRequest)
-		if !slices.Contains([]kmsg.Key{kmsg.ApiVersions, kmsg.Metadata, kmsg.ListOffsets, kmsg.Fetch, kmsg.ListGroups,
-			kmsg.FindCoordinator, kmsg.OffsetFetch, kmsg.DescribeGroups, kmsg.DescribeConfigs}, kmsg.Key(r.Key())) ||
-			metadata != nil && metadata.AllowAutoTopicCreation {
-			t.Errorf("the request %s can change the cluster", kmsg.NameForKey(r.Key()))
+	inLearnLab(t, func(l *learnLab) {
+		cl := l.client()
+		l.fill(cl, 8000, func(_ int, r *kgo.Record) { r.Value = make([]byte, 500) })
+		l.fill(cl, 2, func(_ int, r *kgo.Record) { r.Topic, r.Value = "u", make([]byte, 900_000) })
+		for group, topic := range map[string]string{"a": "t", "b": "t", "c": "u"} {
+			offsets := kadm.Offsets{}
+			offsets.AddOffset(topic, 0, 1, -1)
+			l.must(kadm.NewClient(cl).CommitAllOffsets(l.Context(), group, offsets))
 		}
-		return nil, nil, false
+		cl.Close()
+		l.cluster.Control(func(r kmsg.Request) (kmsg.Response, error, bool) {
+			l.cluster.KeepControl()
+			metadata, _ := r.(*kmsg.MetadataRequest)
+			if !slices.Contains([]kmsg.Key{kmsg.ApiVersions, kmsg.Metadata, kmsg.ListOffsets, kmsg.Fetch,
+				kmsg.ListGroups, kmsg.FindCoordinator, kmsg.OffsetFetch, kmsg.DescribeGroups, kmsg.DescribeConfigs},
+				kmsg.Key(r.Key())) || metadata != nil && metadata.AllowAutoTopicCreation {
+				l.Errorf("the request %s can change the cluster", kmsg.NameForKey(r.Key()))
+			}
+			return nil, nil, false
+		})
+		const limit, rate = 512 << 10, 10_000
+		l.sent.Store(0)
+		began := time.Now()
+		cfg := l.learnt("t", loadgen.LearnOptions{MaxBytes: limit, ReadRate: rate})
+		sent := l.sent.Load()
+		if sent > limit {
+			l.Errorf("received %d bytes, want at most %d", sent, limit)
+		}
+		// Only the pacing advances the clock, and no pause follows the last response.
+		l.near("the read rate", float64(sent)/time.Since(began).Seconds(), rate, 0.2)
+		if l.near("the rate", cfg.Rate, 1000, 0.01); cfg.Groups != 2 {
+			l.Errorf("%d groups, want 2", cfg.Groups)
+		}
+		// A broker sends a whole batch, however few bytes a fetch asks for.
+		_, err := l.learn(l.Context(), "u", loadgen.LearnOptions{MaxBytes: limit})
+		if !errors.Is(err, loadgen.ErrIncomplete) || !strings.Contains(err.Error(), "limit of --max-bytes") {
+			l.Errorf("a batch above the limit: %v", err)
+		}
 	})
-	const limit, rate = 512 << 10, 4 << 20
-	l.sent.Store(0)
-	began := time.Now()
-	cfg := l.learnt("t", loadgen.LearnOptions{MaxBytes: limit, ReadRate: rate})
-	if sent := l.sent.Load(); sent > limit || time.Since(began).Seconds() < 0.8*float64(sent)/rate {
-		t.Errorf("received %d bytes in %v, want at most %d at %d per second", sent, time.Since(began), limit, rate)
-	}
-	if l.near("the rate", cfg.Rate, 1000, 0.01); cfg.Groups != 2 {
-		t.Errorf("%d groups, want 2", cfg.Groups)
-	}
-	// A broker sends a whole batch, however few bytes a fetch asks for.
-	_, err := l.learn(t.Context(), "u", loadgen.LearnOptions{MaxBytes: limit})
-	if !errors.Is(err, loadgen.ErrIncomplete) || !strings.Contains(err.Error(), "limit of --max-bytes") {
-		t.Errorf("a batch above the limit: %v", err)
-	}
 }
 
 func TestLearnSeveralTopics(t *testing.T) {
-	l := newLearnLab(t)
-	l.fill(l.client(), 3000, func(i int, r *kgo.Record) {
-		if r.Value = nil; i%3 == 0 {
-			r.Topic, r.Partition, r.Value = "u", 1, make([]byte, 20)
+	inLearnLab(t, func(l *learnLab) {
+		l.fill(l.client(), 3000, func(i int, r *kgo.Record) {
+			if r.Value = nil; i%3 == 0 {
+				r.Topic, r.Partition, r.Value = "u", 1, make([]byte, 20)
+			}
+		})
+		cfg := l.learnt("t,u,replay", loadgen.LearnOptions{Last: 2 * time.Second}, "topic replay is empty",
+			"topic u has values of 20 bytes", "a value below 40 bytes needs a record header")
+		weights := cfg.Workload.Weights
+		if l.near("the share of t", weights.Topics[0], 66.7, 0.01); cfg.Topics != 2 || cfg.Duration != 2*time.Second ||
+			!slices.Equal(weights.Partitions[1], []float64{0, 100, 0, 0}) {
+			l.Errorf("%d topics for %v with the weights %v", cfg.Topics, cfg.Duration, weights)
 		}
 	})
-	cfg := l.learnt("t,u,replay", loadgen.LearnOptions{Last: 2 * time.Second}, "topic replay is empty",
-		"topic u has values of 20 bytes", "a value below 40 bytes needs a record header")
-	weights := cfg.Workload.Weights
-	if l.near("the share of t", weights.Topics[0], 66.7, 0.01); cfg.Topics != 2 || cfg.Duration != 2*time.Second ||
-		!slices.Equal(weights.Partitions[1], []float64{0, 100, 0, 0}) {
-		t.Errorf("%d topics for %v with the weights %v", cfg.Topics, cfg.Duration, weights)
-	}
 }
 
 func TestLearnKeepsTheFileIfItFails(t *testing.T) {
-	l := newLearnLab(t)
-	l.must(os.WriteFile(l.out, []byte("mine"), 0o600))
-	fails := func(ctx context.Context, topics string, opts loadgen.LearnOptions, kind error, message string) {
-		t.Helper()
-		_ = os.Remove(l.out + ".partial")
-		if _, err := l.learn(ctx, topics, opts); !errors.Is(err, kind) || !strings.Contains(err.Error(), message) {
-			t.Errorf("error %v, want %v with %q", err, kind, message)
+	inLearnLab(t, func(l *learnLab) {
+		l.must(os.WriteFile(l.out, []byte("mine"), 0o600))
+		fails := func(ctx context.Context, topics string, opts loadgen.LearnOptions, kind error, message string) {
+			l.Helper()
+			_ = os.Remove(l.out + ".partial")
+			if _, err := l.learn(ctx, topics, opts); !errors.Is(err, kind) || !strings.Contains(err.Error(), message) {
+				l.Errorf("error %v, want %v with %q", err, kind, message)
+			}
+			if file, _ := os.ReadFile(l.out); string(file) != "mine" {
+				l.Fatalf("the file was replaced: %s", file)
+			}
+			if kind == loadgen.ErrIncomplete {
+				l.near("the rate", l.workload(l.out+".partial").Rate, 1000, 0.01)
+			}
 		}
-		if file, _ := os.ReadFile(l.out); string(file) != "mine" {
-			t.Fatalf("the file was replaced: %s", file)
-		}
-		if kind == loadgen.ErrIncomplete {
-			l.near("the rate", l.workload(l.out+".partial").Rate, 1000, 0.01)
-		}
-	}
-	ctx, none := t.Context(), loadgen.LearnOptions{}
-	fails(ctx, "t", none, loadgen.ErrUnreachable, "topic t is empty")
-	fails(ctx, "typo", none, loadgen.ErrUnreachable, "topic typo does not exist")
-	l.fill(l.client(), 2000, nil)
-	fails(ctx, "t,typo", none, loadgen.ErrIncomplete, "topic typo does not exist")
+		ctx, none := l.Context(), loadgen.LearnOptions{}
+		fails(ctx, "t", none, loadgen.ErrUnreachable, "topic t is empty")
+		fails(ctx, "typo", none, loadgen.ErrUnreachable, "topic typo does not exist")
+		l.fill(l.client(), 2000, nil)
+		fails(ctx, "t,typo", none, loadgen.ErrIncomplete, "topic typo does not exist")
 
-	stopped, stop := context.WithCancel(ctx)
-	defer stop()
-	fails(stopped, "t", loadgen.LearnOptions{Progress: func(float64, int64) { stop() }}, loadgen.ErrIncomplete,
-		"interrupted after a sample of")
+		stopped, stop := context.WithCancel(ctx)
+		defer stop()
+		fails(stopped, "t", loadgen.LearnOptions{Progress: func(float64, int64) { stop() }}, loadgen.ErrIncomplete,
+			"interrupted after a sample of")
 
-	forbid := func(key kmsg.Key) {
-		l.cluster.Fault(kfake.Fault{Keys: []kmsg.Key{key}, Topic: "t", Err: kerr.TopicAuthorizationFailed, Count: -1})
-	}
-	forbid(kmsg.Fetch)
-	fails(ctx, "t", none, loadgen.ErrIncomplete, "this user may not read topic t")
-	forbid(kmsg.Metadata)
-	fails(ctx, "t", none, loadgen.ErrUnreachable, "this user may not describe topic t")
+		forbid := func(key kmsg.Key) {
+			l.cluster.Fault(kfake.Fault{Keys: []kmsg.Key{key}, Topic: "t", Err: kerr.TopicAuthorizationFailed,
+				Count: -1})
+		}
+		forbid(kmsg.Fetch)
+		fails(ctx, "t", none, loadgen.ErrIncomplete, "this user may not read topic t")
+		forbid(kmsg.Metadata)
+		fails(ctx, "t", none, loadgen.ErrUnreachable, "this user may not describe topic t")
+	})
 }
 
 func TestLearnCompactedTopic(t *testing.T) {
-	l := newLearnLab(t)
-	cl := l.client()
-	configs := map[string]*string{"cleanup.policy": new("compact")}
-	_, err := kadm.NewClient(cl).CreateTopic(t.Context(), 4, 1, configs, "c")
-	l.must(err)
-	l.fill(cl, 4000, func(i int, r *kgo.Record) {
-		if r.Topic, r.Key = "c", fmt.Append(nil, i); i%8 >= 4 {
-			r.Key = fmt.Append(nil, "hot", i%4)
-		} else if i%40 == 0 {
-			r.Value = nil
+	inLearnLab(t, func(l *learnLab) {
+		cl := l.client()
+		configs := map[string]*string{"cleanup.policy": new("compact")}
+		_, err := kadm.NewClient(cl).CreateTopic(l.Context(), 4, 1, configs, "c")
+		l.must(err)
+		l.fill(cl, 4000, func(i int, r *kgo.Record) {
+			if r.Topic, r.Key = "c", fmt.Append(nil, i); i%8 >= 4 {
+				r.Key = fmt.Append(nil, "hot", i%4)
+			} else if i%40 == 0 {
+				r.Value = nil
+			}
+		})
+		l.cluster.Compact()
+		cfg := l.learnt("c", loadgen.LearnOptions{}, "topic c is compacted, and 4")
+		l.near("the rate", cfg.Rate, 1000, 0.01)
+		if cfg.TopicConfigs["cleanup.policy"] != "compact" || cfg.Tombstones == 0 {
+			l.Errorf("configs %v, tombstones %v", cfg.TopicConfigs, cfg.Tombstones)
 		}
 	})
-	l.cluster.Compact()
-	cfg := l.learnt("c", loadgen.LearnOptions{}, "topic c is compacted, and 4")
-	l.near("the rate", cfg.Rate, 1000, 0.01)
-	if cfg.TopicConfigs["cleanup.policy"] != "compact" || cfg.Tombstones == 0 {
-		t.Errorf("configs %v, tombstones %v", cfg.TopicConfigs, cfg.Tombstones)
-	}
 }
 
 func TestLearnTransactionalTopic(t *testing.T) {
-	l := newLearnLab(t)
-	cl := l.client(kgo.TransactionalID("x"))
-	l.start = time.Now().Add(-10 * time.Second)
-	for i := range 20 {
-		l.must(cl.BeginTransaction())
-		l.fill(cl, 12, nil)
-		l.must(cl.EndTransaction(t.Context(), i%4 != 0))
-		l.start = l.start.Add(500 * time.Millisecond)
-	}
-	cfg := l.learnt("t", loadgen.LearnOptions{}, "100 % of the records are transactional", "25 % of the offsets")
-	l.near("the number of records", cfg.Rate*cfg.Duration.Seconds(), 240, 0.01)
-	if !cfg.Transactions || cfg.AbortShare != 0.25 {
-		t.Errorf("transactions %v, abort share %v", cfg.Transactions, cfg.AbortShare)
-	}
+	inLearnLab(t, func(l *learnLab) {
+		cl := l.client(kgo.TransactionalID("x"))
+		l.start = time.Now().Add(-10 * time.Second)
+		for i := range 20 {
+			l.must(cl.BeginTransaction())
+			l.fill(cl, 12, nil)
+			l.must(cl.EndTransaction(l.Context(), i%4 != 0))
+			l.start = l.start.Add(500 * time.Millisecond)
+		}
+		cfg := l.learnt("t", loadgen.LearnOptions{}, "100 % of the records are transactional", "25 % of the offsets")
+		l.near("the number of records", cfg.Rate*cfg.Duration.Seconds(), 240, 0.01)
+		if !cfg.Transactions || cfg.AbortShare != 0.25 {
+			l.Errorf("transactions %v, abort share %v", cfg.Transactions, cfg.AbortShare)
+		}
+	})
 }
 
 func TestLearnTimestamps(t *testing.T) {
@@ -378,17 +401,16 @@ func TestLearnTimestamps(t *testing.T) {
 		"spread over days": {func(i int) time.Duration { return time.Duration((i+3000)*77%4000) * -time.Hour }, 0, ""},
 		"equal":            {func(i int) time.Duration { return time.Duration(-i) * time.Millisecond }, 0, ""},
 	} {
-		t.Run(name, func(t *testing.T) {
-			l := newLearnLab(t)
+		runInLearnLab(t, name, func(l *learnLab) {
 			l.fill(l.client(), 4000, func(i int, r *kgo.Record) { r.Timestamp = r.Timestamp.Add(c.shift(i)) })
 			if c.note != "" {
 				l.near("the rate", l.learnt("t", loadgen.LearnOptions{Last: c.last}, c.note).Rate, 1000, 0.1)
 				return
 			}
-			summary, err := l.learn(t.Context(), "t", loadgen.LearnOptions{})
+			summary, err := l.learn(l.Context(), "t", loadgen.LearnOptions{})
 			if !errors.Is(err, loadgen.ErrIncomplete) || !strings.Contains(err.Error(), "the rate is unknown") ||
 				!strings.Contains(summary, "p50 100") || !strings.Contains(summary, "the busiest has 25 %") {
-				t.Errorf("want the sizes and the shares without a rate, got the error %v", err)
+				l.Errorf("want the sizes and the shares without a rate, got the error %v", err)
 			}
 		})
 	}
@@ -396,14 +418,15 @@ func TestLearnTimestamps(t *testing.T) {
 
 // Retention by size shortens the busiest partition first.
 func TestLearnAfterRetention(t *testing.T) {
-	l := newLearnLab(t)
-	cl := l.client()
-	l.fill(cl, 4000, func(i int, r *kgo.Record) { r.Partition = int32(max(i%6-2, 0)) })
-	offsets := kadm.Offsets{}
-	offsets.AddOffset("t", 0, 1500, -1)
-	_, err := kadm.NewClient(cl).DeleteRecords(t.Context(), offsets)
-	l.must(err)
-	cfg := l.learnt("t", loadgen.LearnOptions{}, "retention has deleted earlier records")
-	l.near("the rate", cfg.Rate, 1000, 0.01)
-	l.near("the busiest share", cfg.Workload.Weights.Partitions[0][0], 50, 0.01)
+	inLearnLab(t, func(l *learnLab) {
+		cl := l.client()
+		l.fill(cl, 4000, func(i int, r *kgo.Record) { r.Partition = int32(max(i%6-2, 0)) })
+		offsets := kadm.Offsets{}
+		offsets.AddOffset("t", 0, 1500, -1)
+		_, err := kadm.NewClient(cl).DeleteRecords(l.Context(), offsets)
+		l.must(err)
+		cfg := l.learnt("t", loadgen.LearnOptions{}, "retention has deleted earlier records")
+		l.near("the rate", cfg.Rate, 1000, 0.01)
+		l.near("the busiest share", cfg.Workload.Weights.Partitions[0][0], 50, 0.01)
+	})
 }

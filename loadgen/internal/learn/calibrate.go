@@ -22,7 +22,8 @@ const (
 	// rateAssumed is the rate for which the batches are calibrated if the source's rate is unknown.
 	rateAssumed        = 1000
 	lingerMax          = time.Second
-	batchBytesMax      = 1_000_000 // the generator's default
+	lingerLong         = 100 * time.Millisecond // a longer linger dominates the latencies
+	batchBytesMax      = 1_000_000              // the generator's default
 	traceMin, traceMax = 2000, 200_000
 	// Each trial of a compressibility compresses about this many bytes, in at most about this many batches.
 	trialBytes, trialBatches = 2 << 20, 1000
@@ -77,15 +78,33 @@ func (w *workload) calibrate(generate Generator) error {
 		at := func(x float64) time.Duration { return time.Duration(round(math.Pow(1e5, x-1)*float64(lingerMax), 2)) }
 		w.linger = at(bisect(10, func(x float64) float64 { return c.form(at(x)) - batchRecords }))
 	}
-	w.predicted.batchRecords = c.form(w.linger)
 	w.predicted.busiest = c.busiestShare()
-	if w.codec != 0 {
-		w.Compressibility = math.Round(1000*bisect(9, func(x float64) float64 {
-			return t.wire/t.records - c.wireBytes(x)
-		})) / 1000
+	miss := c.fit(w.linger)
+	if longest := w.linger; longest > lingerLong {
+		// Only the stored bytes justify a long linger. The bound leaves a margin for the error of the prediction.
+		lingers := []time.Duration{5, 20, 100, 200, 500, 1000}
+		if c.form(lingerLong) > 2*c.form(lingers[0]*time.Millisecond) { // the topics are busy, so batches matter
+			lingers = lingers[2:]
+		}
+		for _, ms := range lingers {
+			if c.fit(min(ms*time.Millisecond, longest)) <= max(0.08, miss+0.01) {
+				break
+			}
+		}
 	}
-	w.predicted.wireBytes = c.wireBytes(w.Compressibility)
 	return nil
+}
+
+// fit sets the linger and the best compressibility for it. It returns the share by which the stored bytes then miss.
+func (c *calibration) fit(linger time.Duration) float64 {
+	source := c.tally.wire / c.tally.records
+	c.linger, c.predicted.batchRecords = linger, c.form(linger)
+	if c.codec != 0 {
+		best := bisect(9, func(x float64) float64 { return source - c.wireBytes(x) })
+		c.Compressibility = math.Round(1000*best) / 1000
+	}
+	c.predicted.wireBytes = c.wireBytes(c.Compressibility)
+	return math.Abs(c.predicted.wireBytes/source - 1)
 }
 
 // bisect returns the number in [0, 1] at which a rising function is closest to 0, among the numbers that it tries.
@@ -230,8 +249,8 @@ func (w *workload) notePredictions(r *report) {
 		r.notef("the workload's busiest partition gets %s of the records instead of %s, because each key stays in one "+
 			"partition", percent(p.busiest), percent(source))
 	}
-	if w.linger > 100*time.Millisecond {
-		r.notef("the source's batches need a linger of %v, which is part of every latency: --linger overrides it",
-			w.linger)
+	if w.linger > lingerLong {
+		r.notef("the source's stored bytes need a linger of %v, which is part of every latency: to shorten it, edit "+
+			"the key linger in the file", w.linger)
 	}
 }

@@ -5,7 +5,8 @@
 // Run works in five steps.
 //
 //  1. ListOffsets by timestamp finds the period, and counts each partition's offsets in each step of the period. These
-//     counts give the rate curve and the weights without reading a record (period.go).
+//     counts give the rate curve and the weights (period.go). A few fetches check the records at which the period
+//     starts and ends, because their timestamps can be wrong (timeline.go).
 //  2. The committed offsets of all groups give the number of groups that read each topic (groups.go).
 //  3. Fetch requests read a sample of the period's offsets (sample.go). The sample gives the sizes (sizes.go), the keys
 //     (keys.go), the batches and the share of transaction markers. It also shows whether the timestamps of step 1 can

@@ -101,12 +101,7 @@ func (s *source) learn(ctx context.Context, o *Options) (*workload, error) {
 	if len(s.partitions(hasRecords)) == 0 {
 		return nil, nil
 	}
-	per, err := s.findPeriod(ctx, o.Last)
-	if err != nil {
-		return nil, err
-	} else if len(s.partitions(func(p *partition) bool { return p.offsets() > 0 })) == 0 {
-		return nil, errors.New("failed to find a record in the period")
-	}
+	per := s.findPeriod(ctx, o.Last)
 	s.readPolicies(ctx)
 	members := s.countGroups(ctx)
 	t := s.sample(ctx, per, func(done float64) {

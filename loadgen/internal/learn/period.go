@@ -3,6 +3,8 @@ package learn
 import (
 	"cmp"
 	"context"
+	"errors"
+	"maps"
 	"slices"
 	"time"
 )
@@ -12,18 +14,29 @@ const (
 	// lookupsMax limits the timestamp lookups for the rate curve, because each lookup makes a broker read its log.
 	lookupsMax  = 100_000
 	lookupBytes = 40     // an upper bound on one partition's part of a ListOffsets response
-	clockSlack  = 60_000 // a timestamp lies in the future if it is more than this many ms ahead
+	clockSlack  = 60_000 // the ms by which the producers' clocks may differ without being wrong
+	aheadMax    = 500    // a timestamp that is more than this many ms ahead needs the support of other records
+	// maxMillis is later than any timestamp in ms, us or ns, and leaves room for additions.
+	maxMillis = 1 << 62
+	// endsChecked limits the partitions whose ends are read. The check of the starts ends after startsChecked
+	// partitions in a row have passed it.
+	endsChecked, startsChecked = 8, 16
 )
 
 // period is the time that is learnt. Its times are Unix timestamps in ms.
 type period struct {
 	earliest int64 // the earliest time that the user asked for
-	from, to int64 // the first and the last record; both are 0 if no record has a timestamp
+	from, to int64 // both are 0 if there is a flaw
+	first    int64 // the time of the first record; it is later than from if the period has an idle start
+	before   int64 // the number of offsets before the period
 	steps    int
 	listed   time.Time // when the end offsets were listed
+	flaw     string    // why the timestamps delimit no period
 }
 
 func (p *period) length() time.Duration { return time.Duration(p.to-p.from) * time.Millisecond }
+
+func (p *period) seconds() int64 { return (p.to - p.from + 500) / 1000 }
 
 // start returns the time at which a step begins.
 func (p *period) start(step int) int64 { return p.from + (p.to+1-p.from)*int64(step)/int64(p.steps) }
@@ -58,160 +71,168 @@ func (s *source) useWholeLogs() {
 }
 
 // findPeriod finds the period that ends with the newest record and lasts at most as long as given. It sets the bounds
-// of the partitions.
-func (s *source) findPeriod(ctx context.Context, last time.Duration) (*period, error) {
+// of the partitions. If there is no such period, it uses the whole logs.
+func (s *source) findPeriod(ctx context.Context, last time.Duration) *period {
 	per, filled := &period{steps: 1, listed: time.Now()}, s.partitions(hasRecords)
-	horizon, err := s.findHorizon(ctx, filled)
-	if err != nil {
-		return nil, err
-	}
-	if per.to, err = s.findNewest(ctx, filled, horizon); err != nil {
-		return nil, err
-	}
-	if per.to == 0 {
+	flawed := func(flaw string) *period {
 		s.useWholeLogs()
-		return per, nil
+		return &period{steps: 1, listed: per.listed, flaw: flaw}
+	}
+	const notFound = "the search for the period has not finished"
+	s.checks.left = s.meter.left() / 4
+	now := per.listed.UnixMilli()
+	switch per.to = s.findEnd(ctx, filled, now+aheadMax); {
+	case !slices.ContainsFunc(filled, listable):
+		return flawed(notFound)
+	case per.to <= 0:
+		return flawed("the records have no timestamps")
+	case per.to > now*30 || per.to < now/30: // another unit is off by a factor of at least 1,000
+		return flawed("the timestamps are not Unix times in milliseconds")
+	case per.to > now+clockSlack:
+		s.report.notef("the timestamps lie in the future: a producer's clock is wrong, or it sets other times")
 	}
 	per.earliest = max(per.to-last.Milliseconds(), 1)
-	firsts, err := s.findFirsts(ctx, filled, per.earliest, horizon)
-	if err != nil {
-		return nil, err
-	}
+	firsts := s.findFirsts(ctx, filled, per)
 	if kept := retainedSince(firsts); kept > per.earliest && kept < per.to {
 		per.earliest = kept
-		if firsts, err = s.findFirsts(ctx, filled, kept, horizon); err != nil {
-			return nil, err
-		}
+		firsts = s.findFirsts(ctx, filled, per)
 		s.report.notef("the period is shorter than --last, because retention has deleted earlier records")
 	}
-	per.from = per.to
-	for p, first := range firsts {
-		per.from, p.bounds = min(per.from, max(first.millis, per.earliest)), []int64{first.offset}
+	if len(firsts) == 0 {
+		return flawed(notFound)
+	}
+	per.first = per.to
+	for _, p := range filled {
+		if first, ok := firsts[p]; ok {
+			per.first, p.bounds = min(per.first, max(first.millis, per.earliest)), []int64{first.offset}
+		}
+		if p.bounds != nil || listable(p) {
+			per.before += p.end - p.begin - p.offsets()
+		}
+	}
+	if per.from = per.first; per.before > 0 {
+		per.from = per.earliest
 	}
 	lookups := min(lookupsMax, s.meter.left()/8/lookupBytes)
-	per.steps = int(max(min(stepsMax, int64(per.length().Round(time.Second)/time.Second),
-		lookups/int64(len(firsts)+16)), 1))
-	return per, s.findSteps(ctx, per, firsts)
+	per.steps = int(max(min(stepsMax, per.seconds(), lookups/int64(len(firsts)+16)), 1))
+	s.findSteps(ctx, per, firsts)
+	return per
 }
 
-// findHorizon returns the time beyond which a timestamp is wrong, and marks the partitions that have such a timestamp.
-// If the last records of the partitions all lie in the future, the horizon lies beyond them.
-func (s *source) findHorizon(ctx context.Context, filled []*partition) (int64, error) {
-	horizon := time.Now().UnixMilli() + clockSlack
-	ahead, err := s.listWithin(ctx, filled, horizon)
-	if err != nil || len(ahead) == 0 {
-		return horizon, err
-	}
-	if len(ahead) > len(filled)/2 {
-		var tails []int64
-		for _, p := range filled {
-			if _, ok := ahead[p]; ok && len(tails) < 5 {
-				tails = append(tails, s.timeAt(ctx, p, p.end-1-(p.end-p.begin)/20))
-			}
-		}
-		if slices.Sort(tails); tails[(len(tails)-1)/2] > horizon {
-			s.report.notef("the timestamps lie in the future: a producer's clock is wrong, or it sets other times")
-			return maxMillis, nil
-		}
-	}
-	for p := range ahead {
-		p.future = true
-	}
-	s.report.notef("the timestamps are out of order: %d of %d partitions have records from the future", len(ahead),
-		len(filled))
-	return horizon, nil
-}
+func listable(p *partition) bool { return !p.unlisted }
 
-// maxMillis is later than any timestamp in ms, us or ns, and leaves room for additions.
-const maxMillis = 1 << 62
-
-// listWithin is like list, but omits the partitions that had no such record when learning began.
-func (s *source) listWithin(ctx context.Context, ask []*partition, millis int64) (map[*partition]position, error) {
+// listWithin is like list, but omits the partitions that had no such record when learning began. It reports the
+// partitions that fail, marks them as unlisted, and does not ask them again.
+func (s *source) listWithin(ctx context.Context, ask []*partition, millis int64) map[*partition]position {
+	ask = slices.DeleteFunc(slices.Clone(ask), func(p *partition) bool { return p.unlisted })
 	answers, err := s.list(ctx, ask, millis)
-	for p, answer := range answers {
-		if answer.offset < 0 || answer.offset >= p.end {
+	if err != nil && ctx.Err() == nil {
+		s.report.failf("%v", err)
+	}
+	for _, p := range ask {
+		answer, ok := answers[p]
+		if p.unlisted = !ok; answer.offset < 0 || answer.offset >= p.end {
 			delete(answers, p)
 		}
 	}
-	return answers, err
+	return answers
 }
 
-// findNewest returns the newest timestamp up to the horizon, or 0 if there is none. It bisects, because brokers before
-// Kafka 3.0 cannot list that timestamp. The first guess is that the topics are in use.
-func (s *source) findNewest(ctx context.Context, filled []*partition, horizon int64) (int64, error) {
-	var low int64 // a record has this timestamp
-	var ask []*partition
-	tails := 0
-	for _, p := range filled {
-		if !p.future {
-			ask = append(ask, p)
-		} else if tails++; tails <= 8 {
-			if millis := s.timeAt(ctx, p, p.end-1); millis <= horizon {
-				low = max(low, millis)
-			}
+// findEnd returns the time at which the last record was written, or 0 if no record has a timestamp. That time lies
+// beyond the horizon only if the partitions with most of the records end there.
+func (s *source) findEnd(ctx context.Context, filled []*partition, horizon int64) (to int64) {
+	ahead := s.listWithin(ctx, filled, horizon+1)
+	isAhead := func(p *partition) bool { _, ok := ahead[p]; return ok }
+	suspects := slices.DeleteFunc(slices.Clone(filled), func(p *partition) bool { return !isAhead(p) })
+	slices.SortStableFunc(suspects, func(a, b *partition) int { return cmp.Compare(b.end-b.begin, a.end-a.begin) })
+	checked := suspects[:min(len(suspects), endsChecked)]
+	var late []weighted
+	for _, p := range checked {
+		if end := s.timeline(p).end(ctx, ahead[p], horizon); end > horizon {
+			late = append(late, weighted{float64(min(end, maxMillis)), float64(p.end - p.begin)})
+		} else {
+			to = max(to, end)
 		}
 	}
-	guess := time.Now().UnixMilli() - 2000
-	for high := horizon; low < high && len(ask) > 0; guess = low + (high-low+1)/2 {
-		guess = max(guess, low+1)
-		answers, err := s.listWithin(ctx, ask, guess)
-		if err != nil {
-			return 0, err
-		} else if len(answers) == 0 {
+	if ratio(totalWeight(late), logOffsets(checked))*logOffsets(suspects) > logOffsets(filled)/2 {
+		median := quantile(late, 0.5)
+		late = slices.DeleteFunc(late, func(end weighted) bool { return end.value > median+clockSlack })
+		return int64(quantile(late, 1))
+	} else if len(ahead) > 0 {
+		s.report.notef("the timestamps are out of order: %d of %d partitions have records from the future", len(ahead),
+			len(filled))
+	}
+	ask := slices.DeleteFunc(slices.Clone(filled), isAhead)
+	for range endsChecked {
+		p, newest := s.findNewest(ctx, ask, to, horizon)
+		if p == nil {
+			break
+		}
+		to = max(to, min(s.timeline(p).end(ctx, newest, horizon), newest.millis))
+		ask = slices.DeleteFunc(ask, func(other *partition) bool { return other == p })
+	}
+	return to
+}
+
+func logOffsets(list []*partition) (n float64) {
+	for _, p := range list {
+		n += float64(p.end - p.begin)
+	}
+	return n
+}
+
+// findNewest returns the record with the newest timestamp in (low, high] and its partition, which is nil if there is no
+// such record. It bisects, because brokers before Kafka 3.0 cannot list that timestamp. The first guess is that the
+// topics are in use.
+func (s *source) findNewest(ctx context.Context, ask []*partition, low, high int64) (in *partition, newest position) {
+	guess := high - 2000
+	if low > 0 {
+		guess = low + 1
+	}
+	for ask = slices.Clone(ask); low < high && len(ask) > 0; guess = low + (high-low+1)/2 {
+		answers := s.listWithin(ctx, ask, guess)
+		if len(answers) == 0 {
 			high = guess - 1
 			continue
 		}
-		ask = slices.DeleteFunc(ask, func(p *partition) bool { _, ok := answers[p]; return !ok })
-		for _, answer := range answers {
-			low = max(low, guess, min(answer.millis, high))
-		}
-	}
-	return low, nil
-}
-
-// findFirsts returns the first record since the given time, for each partition that has one.
-func (s *source) findFirsts(ctx context.Context, filled []*partition, since, horizon int64) (map[*partition]position,
-	error) {
-	firsts, err := s.listWithin(ctx, filled, since)
-	defer s.meter.restrict(s.meter.left() / 4)()
-	for _, p := range filled {
-		if first, ok := firsts[p]; ok && first.millis > horizon {
-			if firsts[p] = s.search(ctx, p, first.offset, since); firsts[p].offset == p.end {
-				delete(firsts, p)
+		for _, p := range ask {
+			if answer, ok := answers[p]; ok && max(guess, min(answer.millis, high)) > low {
+				low = max(guess, min(answer.millis, high))
+				in, newest = p, position{answer.offset, low}
 			}
 		}
+		ask = slices.DeleteFunc(ask, func(p *partition) bool { _, ok := answers[p]; return !ok })
 	}
-	return firsts, err
+	return in, newest
 }
 
-// search finds the first record since the given time after an offset, to within 0.5 % of the records that follow. It
-// fetches batches, because ListOffsets does not look beyond a timestamp in the future.
-func (s *source) search(ctx context.Context, p *partition, low, since int64) position {
-	high := position{p.end, maxMillis}
-	for high.offset-low > max((p.end-high.offset)/200, 1) {
-		middle := low + (high.offset-low)/2
-		if millis := s.timeAt(ctx, p, middle); millis >= since {
-			high = position{middle, min(millis, high.millis)}
-		} else if millis == 0 && (s.meter.left() <= 0 || p.unreadable != nil) {
+// findFirsts returns the first record since the earliest time, for each partition that has one. It checks the most
+// suspicious answers, which are those with a late timestamp and many records behind it.
+func (s *source) findFirsts(ctx context.Context, filled []*partition, per *period) map[*partition]position {
+	firsts := s.listWithin(ctx, filled, per.earliest)
+	suspicion := func(p *partition) float64 {
+		return float64(p.end-firsts[p].offset) * float64(firsts[p].millis-per.earliest+(per.to-per.earliest)/1000)
+	}
+	suspects := slices.DeleteFunc(slices.Clone(filled), func(p *partition) bool { _, ok := firsts[p]; return !ok })
+	slices.SortStableFunc(suspects, func(a, b *partition) int { return cmp.Compare(suspicion(b), suspicion(a)) })
+	passed, reserve := 0, s.checks.left*3/4 // the reserve is only for partitions after one that has failed the check
+	for _, p := range suspects {
+		found := firsts[p]
+		wrong := found.millis > per.to+clockSlack
+		if !wrong && (passed >= startsChecked || passed > 0 && s.checks.left < reserve) {
+			continue
+		}
+		first, err := s.timeline(p).start(ctx, found, per.earliest)
+		if ctx.Err() == nil && (errors.Is(err, errNoStart) || err != nil && (wrong || reserve == 0)) {
 			s.report.failf("failed to find the start of the period in topic %s, whose timestamps are out of order",
 				p.topic.name)
-			break
-		} else {
-			low = middle
+		}
+		if firsts[p], passed = first, passed+1; first.offset-found.offset > (p.end-first.offset)/50 {
+			passed, reserve = 0, 0
 		}
 	}
-	return high
-}
-
-// timeAt returns the median timestamp of the first batch at an offset, or 0 if it cannot be read.
-func (s *source) timeAt(ctx context.Context, p *partition, offset int64) int64 {
-	data, _ := s.fetch(ctx, p, offset, 1)
-	b, _, err := s.decode(data, 0, maxMillis)
-	if err != nil || len(b.records) == 0 {
-		return 0
-	}
-	slices.SortFunc(b.records, func(a, b record) int { return cmp.Compare(a.millis, b.millis) })
-	return b.records[(len(b.records)-1)/2].millis
+	maps.DeleteFunc(firsts, func(p *partition, first position) bool { return first.offset == p.end })
+	return firsts
 }
 
 // retainedSince returns the time since which all busy partitions are complete. Retention by size shortens the busiest
@@ -230,16 +251,13 @@ func retainedSince(firsts map[*partition]position) (millis int64) {
 }
 
 // findSteps completes the bounds of the partitions. The last argument holds their first records, and is overwritten.
-func (s *source) findSteps(ctx context.Context, per *period, next map[*partition]position) error {
+func (s *source) findSteps(ctx context.Context, per *period, next map[*partition]position) {
 	active := s.partitions(func(p *partition) bool { return p.bounds != nil })
 	for step := 1; step < per.steps; step++ {
 		ask := slices.DeleteFunc(slices.Clone(active), func(p *partition) bool {
-			return p.future || next[p].millis >= per.start(step)
+			return next[p].millis >= per.start(step)
 		})
-		answers, err := s.listWithin(ctx, ask, per.start(step))
-		if err != nil {
-			return err
-		}
+		answers := s.listWithin(ctx, ask, per.start(step))
 		for _, p := range ask {
 			answer, ok := answers[p]
 			if !ok {
@@ -254,5 +272,4 @@ func (s *source) findSteps(ctx context.Context, per *period, next map[*partition
 	for _, p := range active {
 		p.bounds = append(p.bounds, p.end)
 	}
-	return nil
 }

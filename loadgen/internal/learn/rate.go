@@ -28,19 +28,18 @@ type pace struct {
 // findPace returns the pace at which the given number of records was written. If the timestamps are not the times of
 // writing, it watches the end offsets for the given time instead.
 func (s *source) findPace(ctx context.Context, t *tally, records float64, watch time.Duration) pace {
-	per := *t.period
-	counts, exact := s.countSteps(&per)
-	misplaced := ratio(t.misplaced, t.records)
-	if len(t.times) > 0 && !t.brokerTimed() && (misplaced > 0.25 || exact < 0.9) {
-		if misplaced > 0.5 || exact < 0.9 { // the first offset does not have the oldest timestamp
-			per.from = min(per.from, int64(quantile(t.times, 0.002)))
-		}
-		counts = t.countSteps(&per)
+	per, disorder := *t.period, t.disorder()
+	// Records before the period prove no idle start if the period itself has many more with such old timestamps.
+	if float64(per.before) < t.old/4 {
+		per.from = per.first
 	}
-	var flaw string
+	if disorder > 0.5 && len(t.times) > 0 && !t.brokerTimed() { // the first offset does not have the oldest timestamp
+		per.first = min(per.first, int64(quantile(t.times, 0.002)))
+		per.from = min(per.from, per.first)
+	}
+	flaw := per.flaw
 	switch newest := time.UnixMilli(per.to); {
-	case per.to == 0:
-		flaw = "the records have no timestamps"
+	case flaw != "":
 	case t.scattered():
 		flaw = "the timestamps are out of order, and most of them lie outside the period"
 	case per.length() < periodMin:
@@ -59,9 +58,12 @@ func (s *source) findPace(ctx context.Context, t *tally, records float64, watch 
 		}
 		return p
 	}
-	if misplaced > 0.01 {
-		s.report.notef("the timestamps of %s of the records are out of order, so the rate over time is an estimate",
-			percent(misplaced))
+	t.noteTimestamps(&per, disorder, s.report)
+	counts, listed := s.countSteps(&per)
+	if len(t.times) > 0 && !t.brokerTimed() && (t.misplaced > 0.01*t.records || listed < 0.9 || per != *t.period) {
+		counts = t.countSteps(&per)
+	} else if listed < 0.5 || per != *t.period {
+		counts = nil
 	}
 	p := pace{rate: records / per.length().Seconds(), from: time.UnixMilli(per.from), duration: per.length()}
 	if total := sum(counts); len(counts) > 1 && total > 0 {
@@ -72,13 +74,30 @@ func (s *source) findPace(ctx context.Context, t *tally, records float64, watch 
 	return p
 }
 
+// noteTimestamps notes what makes the rate of a period uncertain or surprising.
+func (t *tally) noteTimestamps(per *period, disorder float64, r *report) {
+	if outside := 1 - ratio(totalWeight(t.times), t.records); t.records > 0 && !t.brokerTimed() &&
+		outside > disorder+0.05 {
+		r.notef("%s of the records in the rate have timestamps outside the period, so the rate may be too high",
+			percent(outside))
+	}
+	if disorder > 0.01 {
+		r.notef("the timestamps of %s of the records are out of order, so the rate over time is an estimate",
+			percent(disorder))
+	}
+	if idle := time.Duration(per.first-per.from) * time.Millisecond; idle > per.length()/10 {
+		r.notef("the first %v of the period have no records, and count in the rate: a shorter --last leaves them out",
+			idle.Round(100*time.Millisecond))
+	}
+}
+
 // countSteps returns the offsets in each step as ListOffsets has found them, and their share of all offsets.
 func (s *source) countSteps(per *period) (counts []float64, share float64) {
 	counts = make([]float64, per.steps)
 	var total float64
 	for _, p := range s.partitions(func(p *partition) bool { return p.offsets() > 0 }) {
 		total += float64(p.offsets())
-		for step := 0; step+1 < len(p.bounds) && !p.future; step++ {
+		for step := 0; step+1 < len(p.bounds) && !p.unlisted; step++ {
 			counts[step] += float64(p.bounds[step+1] - p.bounds[step])
 		}
 	}
@@ -93,7 +112,11 @@ func (t *tally) scattered() bool { return totalWeight(t.times) < t.records/2 && 
 
 // countSteps returns the records in each step according to the sampled timestamps.
 func (t *tally) countSteps(per *period) []float64 {
-	counts := make([]float64, max(min(per.steps, t.probes/4), 1))
+	steps := min(per.steps, int(per.seconds()))
+	if float64(t.covered) < 0.9*t.offsets {
+		steps = min(steps, t.probes/4)
+	}
+	counts := make([]float64, max(steps, 1))
 	for _, at := range t.times {
 		if part := (at.value - float64(per.from)) / float64(per.to+1-per.from); part >= 0 {
 			counts[min(int(part*float64(len(counts))), len(counts)-1)] += at.weight
@@ -105,7 +128,7 @@ func (t *tally) countSteps(per *period) []float64 {
 // watchEnds returns the rate at which the end offsets grow. It does not wait if they have not grown during the sample.
 func (s *source) watchEnds(ctx context.Context, t *tally, watch time.Duration, reason string) pace {
 	growth := func() (n float64) {
-		ends, _ := s.list(ctx, s.partitions(hasRecords), latest)
+		ends, _ := s.list(ctx, s.partitions(func(p *partition) bool { return hasRecords(p) && listable(p) }), latest)
 		for p, end := range ends {
 			n += float64(max(end.offset-p.end, 0))
 		}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -20,8 +21,11 @@ import (
 )
 
 const (
-	attemptsMax = 4
-	retryPause  = 100 * time.Millisecond // doubles with each attempt
+	// A request that fails gets attemptsMin attempts. It gets more, so that it outlasts a leader election, until the
+	// pauses before such further attempts add up to patience for all requests together.
+	attemptsMin = 4
+	patience    = time.Minute
+	retryPause  = 100 * time.Millisecond // doubles with each of the first attempts
 
 	// These special timestamps make ListOffsets return the end or the start of a partition.
 	latest, earliest = -1, -2
@@ -48,8 +52,8 @@ type partition struct {
 	// bounds holds the first offset of each step of the period, followed by end. It is nil for a partition without
 	// records in the period.
 	bounds []int64
-	// future is true if a timestamp lies in the future. ListOffsets then never looks beyond that record.
-	future bool
+	// unlisted is true if a search by timestamp has failed. Of the bounds, only the first and the last are then right.
+	unlisted bool
 	// unreadable is why fetching has failed permanently. It is guarded by source.mu.
 	unreadable error
 }
@@ -69,6 +73,8 @@ type source struct {
 	topics  []*topic
 	report  *report
 	timeout time.Duration // of one request
+	checks  allowance
+	waited  atomic.Int64 // the part of patience that is used up
 
 	mu   sync.Mutex
 	down map[int32]error // the brokers that do not respond; guarded by mu
@@ -85,8 +91,9 @@ func (s *source) retry(parent context.Context, try func(context.Context) error) 
 	for attempt := 0; ; attempt++ {
 		err := try(ctx)
 		answer, answered := errors.AsType[*kerr.Error](err)
-		if err == nil || attempt == attemptsMax-1 || answered && !answer.Retriable || errors.Is(err, errBudget) ||
-			!sleep.For(ctx, retryPause<<attempt) {
+		pause := retryPause << min(attempt, attemptsMin-1)
+		if err == nil || answered && !answer.Retriable || errors.Is(err, errBudget) ||
+			attempt >= attemptsMin-1 && s.waited.Add(int64(pause)) > int64(patience) || !sleep.For(ctx, pause) {
 			if errors.Is(err, context.DeadlineExceeded) {
 				return fmt.Errorf("a broker did not respond within %v: %w", 2*s.timeout, err)
 			}

@@ -80,12 +80,15 @@ type tally struct {
 	commitGaps            []weighted // the ms between two markers of a producer
 
 	times     []weighted // the timestamps that lie in the time that the user asked for
-	misplaced float64    // the records whose timestamps are far from the step that their offsets imply
+	old       float64    // the records whose timestamps lie before that time
+	misplaced float64    // the records of times that are far from the step that their offsets imply
+	// stamps holds the sampled records of each partition. Their timestamps are coarse, so that jitter is no disorder.
+	stamps map[*partition][]position
 }
 
 func newTally(per *period) *tally {
 	return &tally{period: per, partitions: map[*partition]*sums{}, sizes: map[int32]float64{},
-		keys: map[*topic]map[uint64]keyCount{}}
+		keys: map[*topic]map[uint64]keyCount{}, stamps: map[*partition][]position{}}
 }
 
 func (t *tally) add(p *probe) {
@@ -151,14 +154,28 @@ func (t *tally) addBatch(p *partition, b *batch, weight float64, own *sums) {
 
 func (t *tally) addTime(p *partition, r record, weight float64) {
 	per := t.period
-	if per.to > 0 && r.millis >= per.earliest && r.millis <= per.to+clockSlack {
-		t.times = append(t.times, weighted{float64(min(r.millis, per.to)), weight})
+	slack := max((per.to-per.from)/int64(per.steps), 1000)
+	t.stamps[p] = append(t.stamps[p], position{r.offset, r.millis / slack})
+	if r.millis < per.earliest {
+		t.old += weight
 	}
+	if per.to == 0 || r.millis < per.earliest || r.millis > per.to+clockSlack {
+		return
+	}
+	t.times = append(t.times, weighted{float64(min(r.millis, per.to)), weight})
 	step := sort.Search(per.steps-1, func(i int) bool { return p.bounds[i+1] > r.offset })
-	from, to := per.start(step), per.start(step+1)
-	if slack := max(to-from, 1000); !p.future && (r.millis < from-slack || r.millis > to+slack) {
+	if !p.unlisted && (r.millis < per.start(step)-slack || r.millis > per.start(step+1)+slack) {
 		t.misplaced += weight
 	}
+}
+
+// disorder returns the smallest share of the sampled records without which the timestamps are in order.
+func (t *tally) disorder() float64 {
+	var all, ordered int
+	for _, stamps := range t.stamps {
+		all, ordered = all+len(stamps), ordered+len(inOrder(stamps))
+	}
+	return ratio(float64(all-ordered), float64(all))
 }
 
 // ofTopic returns the sums of a topic.
