@@ -47,6 +47,9 @@ func Connect(ctx context.Context, cfg Config) (*kgo.Client, error) {
 	if err != nil {
 		return nil, err
 	}
+	if dialer.Replaced(ctx) {
+		opts = append(opts, kgo.Dialer(dialer.From(ctx)))
+	}
 	each := min(max(cfg.ConnectTimeout/4, time.Second), 15*time.Minute) // the range that franz-go accepts
 	if err := client.DialAny(ctx, cfg.Brokers, each); err != nil {
 		return nil, err

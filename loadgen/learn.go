@@ -11,9 +11,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kgo"
-
-	"dyno/internal/dialer"
 	"dyno/internal/textfile"
 	"dyno/loadgen/internal/client"
 	"dyno/loadgen/internal/learn"
@@ -60,7 +57,7 @@ func Learn(ctx context.Context, cfg Config, opts LearnOptions) (summary string, 
 	if err := cmp.Or(checkLearning(&o), checkLearnPath(path)); err != nil {
 		return "", err
 	}
-	cl, err := connectLearner(ctx, cfg)
+	cl, err := Connect(ctx, cfg)
 	if err != nil {
 		return "", err
 	}
@@ -88,15 +85,6 @@ func Learn(ctx context.Context, cfg Config, opts LearnOptions) (summary string, 
 		return summary, fmt.Errorf("%w: %w", ErrIncomplete, incomplete)
 	}
 	return summary, nil
-}
-
-// connectLearner is like Connect, but honours a replaced network, on which it uses no login.
-func connectLearner(ctx context.Context, cfg Config) (*kgo.Client, error) {
-	if !dialer.Replaced(ctx) {
-		return Connect(ctx, cfg)
-	}
-	return kgo.NewClient(kgo.SeedBrokers(cfg.Brokers...), kgo.DisableClientMetrics(),
-		kgo.MetadataMinAge(javaBackoffMin), kgo.Dialer(dialer.From(ctx)))
 }
 
 func checkLearning(o *learn.Options) error {
