@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -62,12 +63,13 @@ func (fl *faultFlags) apply(cmd *cobra.Command, cfg *loadgen.Config) error {
 	return nil
 }
 
-// reported makes a command announce its start and its failure, so that a user need not wait for the result.
+// reported makes a command announce its start and its failure on a terminal, so that a user need not wait for the
+// result. Elsewhere, standard error holds only progress as JSON, and the final error.
 func reported(w io.Writer, name string, run func(context.Context) (string, error)) func(context.Context) (string,
 	error) {
-	clear := ""
-	if stderrIsTerminal() {
-		clear = "\r\x1b[K" // the progress bar
+	const clear = "\r\x1b[K" // the progress bar
+	if !stderrIsTerminal() {
+		return run
 	}
 	return func(ctx context.Context) (string, error) {
 		fmt.Fprintf(w, "%srunning %s\n", clear, name)
@@ -81,11 +83,13 @@ func reported(w io.Writer, name string, run func(context.Context) (string, error
 
 // undoing returns a generator that runs the commands of --undo, however the given generator ends.
 func (fl *faultFlags) undoing(cmd *cobra.Command, generate generator) generator {
-	return func(ctx context.Context, cfg loadgen.Config) (*loadgen.Result, error) {
+	return func(ctx context.Context, cfg loadgen.Config) (r *loadgen.Result, err error) {
 		var armed []*shell.Armed
 		defer func() {
 			for _, a := range armed { // The load has run them, unless its agents did not start.
-				_, _ = a.Run(context.Background())
+				if _, failure := a.Run(context.Background()); failure != nil && r == nil {
+					err = errors.Join(err, fmt.Errorf("an undo command failed: %w", failure))
+				}
 			}
 		}()
 		for _, command := range fl.undo {

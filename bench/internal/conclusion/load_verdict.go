@@ -149,7 +149,8 @@ func (o *LoadOutcome) Verdict() LoadVerdict {
 		if v.Headline = "until then, " + v.Headline; v.result == record.OK && len(o.Limits) == 0 {
 			v.Headline = ""
 		}
-		if v.ExitCode, v.Headline = exitIncomplete, Join(o.Problem, v.Headline); v.result == record.OK {
+		v.ExitCode, v.Headline = exitIncomplete, Join("the run was "+o.Problem, v.Headline)
+		if v.result == record.OK {
 			v.result = record.Unclear
 		}
 	}

@@ -31,7 +31,7 @@ func TestSuiteFitsIntoALog(t *testing.T) {
 	var b strings.Builder
 	now, then := wideSuite(300_000), wideSuite(200_000)
 	for _, run := range []*record.Run{now, then} { // an idle machine and no faults, so that the runs are comparable
-		for _, name := range slices.Concat(faults, []string{ValueOther, ValueStolen}) {
+		for _, name := range slices.Concat(harms, []string{ValueOther, ValueStolen}) {
 			run.Arms[0].Repetitions[0].Values[name] = 0
 		}
 	}
