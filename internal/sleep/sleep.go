@@ -8,9 +8,11 @@ import (
 
 // For waits until d has passed or ctx has ended. It returns false if ctx has ended.
 func For(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
+	if d > 0 { // under testing/synctest, timers that expire at once can crash the race detector
+		select {
+		case <-time.After(d):
+		case <-ctx.Done():
+		}
 	}
 	return ctx.Err() == nil
 }
