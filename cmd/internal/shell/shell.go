@@ -139,7 +139,8 @@ func (a *Armed) run(ctx context.Context) (output string, err error) {
 	defer stop(nil)
 	var wg sync.WaitGroup
 	wg.Go(func() { output = readEnd(a.output, func() { stop(errEndless) }) })
-	exited := make(chan error, 1)
+	var exit error
+	exited := make(chan struct{})
 	release := func() { // Errors only mean that the shell has ended.
 		_, _ = io.WriteString(a.input, "\n")
 		_ = a.input.Close()
@@ -149,9 +150,10 @@ func (a *Armed) run(ctx context.Context) (output string, err error) {
 	} else {
 		release()
 	}
-	wg.Go(func() { exited <- a.cmd.Wait() })
+	wg.Go(func() { exit = a.cmd.Wait(); close(exited) })
 	select {
-	case err = <-exited:
+	case <-exited:
+		err = exit
 	case <-ctx.Done():
 		err = context.Cause(ctx)
 		_ = syscall.Kill(-a.cmd.Process.Pid, syscall.SIGTERM) // the processes may have ended
