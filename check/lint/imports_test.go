@@ -53,7 +53,7 @@ var lab = [][]string{
 	{"cell", "paired", "internal/conclusion"},
 	{"raftcell", "internal/process", "internal/report"},
 	{"counters/replay", "micro", "peers", "internal/lab", "internal/simtime/probe"},
-	{"internal/anybroker", "internal/scenario", "internal/simtime", "internal/microchild"},
+	{"internal/anybroker", "internal/kube", "internal/scenario", "internal/simtime", "internal/microchild"},
 	{"internal/ratesearch"},
 	{"internal/benchmark", "internal/experiments"},
 	{"internal/compare"},

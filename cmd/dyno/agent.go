@@ -31,8 +31,9 @@ func newAgentCommand() *cobra.Command {
 		Use:   "agent --coordinator host:port --key FILE",
 		Short: "Send a share of the load of `dyno load --agents N` from this machine",
 		Long: `Connect to the coordinator, which is "dyno load --agents N", run a share of its load, and exit. The
+coordinator can also be "dyno compare" or "dyno maxrate", whose agents stay for all of its runs. The
 coordinator supplies all settings and credentials, and writes the result. Both need the same key and the
-same version of dyno. Exit codes: 0 the run ended, 64 usage error, 69 the agent was refused, was
+same version of dyno. Exit codes: 0 the runs ended, 64 usage error, 69 the agent was refused, was
 interrupted or had no coordinator.`,
 		Example: `  openssl rand -hex 32 > agents.key   # once; copy the file to every machine
   dyno load --brokers a:9092 --rate 100000 --agents 2 --agents-listen :9492 --agents-key agents.key

@@ -103,7 +103,7 @@ func newBenchCommand() *cobra.Command {
 	f.StringVar(&cfg.Dyno[0], "dyno", "", "dyno binary to measure (default the running binary)")
 	addDiskFlag(cmd, &opt)
 	addLabFlags(cmd, &opt)
-	cmd.AddCommand(newBenchChildCommand())
+	cmd.AddCommand(newBenchChildCommand(), newBenchProbeCommand())
 	return cmd
 }
 
@@ -185,6 +185,19 @@ func newBenchChildCommand() *cobra.Command {
 		Args:   noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return exitcode.Wrap(exitcode.Unavailable, bench.ServeChild(cmd.Context(), cmd.OutOrStdout()))
+		},
+	}
+}
+
+// newBenchProbeCommand returns the hidden command that runs beside each broker in a comparison of images.
+func newBenchProbeCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:    "probe",
+		Short:  "Report the CPU time and the commit of the broker in this pod",
+		Hidden: true,
+		Args:   noArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return exitcode.Wrap(exitcode.Unavailable, bench.ServeProbe(cmd.Context()))
 		},
 	}
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-const compareLong = `Decide whether one commit, or one running cluster, is slower than another.
+const compareLong = `Decide whether one commit, running cluster or image is slower than another.
 
 With --base, two commits of dyno are built and run in random order.
 Each run loads three brokers, both before and after their WAL reaches its size limit. With --micro, each run executes
@@ -43,7 +43,11 @@ dyno init --help and docs/gate-any-broker.md.
 With --a and --b, two running clusters are compared: is B slower than A? The command lists their unequal settings,
 creates a topic on each, loads each until it is steady, measures blocks in random order with A against A as a control,
 and deletes the topics. With --switch instead of --b, it compares two settings of cluster A. The clusters may be live,
-so the load needs a rate or --saturate. docs/compare-clusters.md has the details.
+so the load needs a rate or --saturate. docs/compare-clusters.md has the details. --agents sends the load from
+other machines, as for dyno load.
+
+With --a-image, --b-image and --kubernetes, the command prints a manifest that deploys the brokers of both images on
+the same machines, and compares them, by default within 20 minutes. docs/compare-images.md has the details.
 
 Exit codes: 0 PASS, 1 FAIL, 2 INCONCLUSIVE, 3 UNMEASURABLE, 64 usage error or could not run.`
 
@@ -55,13 +59,16 @@ const compareExamples = `  dyno compare --base main                       # the 
   dyno compare --a old:9092 --b new:9092 --workload shop.yaml --rate 3x
   dyno compare --a-config old.properties --b-config new.properties --saturate
   dyno compare --a host:9092 --switch ./set-flush.sh --rate 20000
-  dyno compare --a old:9092 --b new:9092 --rate 5000 --settle 30s`
+  dyno compare --a old:9092 --b new:9092 --rate 5000 --settle 30s
+  dyno compare --a old:9092 --b new:9092 --saturate --agents-ssh lab-1,lab-2
+  dyno compare --a-image example.com/dyno:1 --b-image example.com/dyno:2 --rate 50k --agents 3 --kubernetes`
 
 // compareFlags holds the flags of the commands that compare commits.
 type compareFlags struct {
 	cfg    bench.CompareConfig
 	opt    bench.Options
 	blocks int
+	agents agentFlags // only dyno compare has these flags
 }
 
 // newCompareCommand returns `dyno compare`.
@@ -69,8 +76,8 @@ func newCompareCommand() *cobra.Command {
 	var fl compareFlags
 	var clusters clusterPairFlags
 	cmd := &cobra.Command{
-		Use:     "compare (--base REV [--head REV] | --a BROKERS --b BROKERS)",
-		Short:   "Decide whether one commit or cluster is slower than another",
+		Use:     "compare (--base REV [--head REV] | --a BROKERS --b BROKERS | --a-image IMAGE --b-image IMAGE)",
+		Short:   "Decide whether one commit, cluster or image is slower than another",
 		Long:    compareLong,
 		Example: compareExamples,
 		Args:    onlyFlags,
@@ -90,7 +97,7 @@ func newCompareCommand() *cobra.Command {
 				return given(name) && (name != "workload" || fl.cfg.Workload == "") &&
 					(name != "rate" || fl.cfg.Rate == "")
 			}) {
-				fl.cfg.Clusters, err = &clusters.cfg, clusters.apply(cmd)
+				fl.cfg.Clusters, err = &clusters.cfg, clusters.apply(cmd, &fl.agents)
 			} else {
 				err = findProject(cmd, &fl.cfg.Project)
 			}
@@ -100,7 +107,10 @@ func newCompareCommand() *cobra.Command {
 			if fl.blocks > 0 {
 				fl.cfg.Looks = []int{fl.blocks}
 			}
-			return compareCommits(cmd, &fl)
+			if fl.agents.kubernetes {
+				return clusters.printManifest(cmd, &fl)
+			}
+			return fl.agents.lend(cmd, &fl.opt, func() error { return compareCommits(cmd, &fl) })
 		},
 	}
 	cmd.Flags().SortFlags = false
@@ -109,7 +119,8 @@ func newCompareCommand() *cobra.Command {
 		"fixed number of blocks, four long runs each; more detect smaller changes (default depends on the noise)")
 	addCompareFlags(cmd, &fl)
 	clusters.add(cmd)
-	removeStaleOutputFirst(cmd, func() error { return fl.removeVerdictIf(true) })
+	fl.agents.add(cmd)
+	removeStaleOutputFirst(cmd, func() error { return fl.removeVerdictIf(!fl.agents.kubernetes) })
 	return cmd
 }
 
@@ -221,7 +232,7 @@ func compareCommits(cmd *cobra.Command, fl *compareFlags) error {
 	if err != nil {
 		return compareError(err)
 	}
-	if v.Verdict == gate.Pass {
+	if fl.opt.CheckOnly || v.Verdict == gate.Pass {
 		return nil
 	}
 	return exitcode.Errorf(v.Verdict.Exit(), "%s: %s", v.Verdict, v.Text)

@@ -35,7 +35,7 @@ func newLoadCommand() *cobra.Command {
 		Use:     "load --brokers host:port,…",
 		Short:   "Load a Kafka-protocol cluster, measure response times and, with --verify, read every record back",
 		Long:    loadAbout + "\n" + workloadHelp(),
-		Example: loadExamples + "\n\n" + moreLoadExamples,
+		Example: loadExamples + "\n\n" + moreLoadExamples + agentExamples,
 		Args:    noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := fl.apply(cmd, &cfg); err != nil {
@@ -45,7 +45,7 @@ func newLoadCommand() *cobra.Command {
 				if _, err := fl.result.limits(cmd, &cfg); err != nil {
 					return err
 				}
-				return fl.agents.printManifest(cmd, cfg)
+				return fl.agents.printLoadManifest(cmd, cfg)
 			}
 			return fl.result.run(cmd, cfg, fl.generator(cmd, &cfg))
 		},

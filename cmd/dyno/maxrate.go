@@ -19,6 +19,7 @@ const maxrateExamples = `  dyno maxrate --slo p99=10ms --nodes 3
   dyno maxrate --slo p99=20ms --brokers a:9093 --topic mine --tls-ca ca.pem --sasl scram-512:alice:password.txt
   dyno maxrate --slo p99=20ms --command-config client.properties --topic mine --highest 20000
   dyno maxrate --slo p99=20ms --brokers a:9092 --topic shop --create --workload shop.yaml --start 1x --highest 10x
+  dyno maxrate --slo p99=20ms --brokers a:9092 --create --producers 6 --agents-ssh lab-1,lab-2,lab-3
 
 For authentication with managed clusters, see: dyno load --help`
 
@@ -28,6 +29,7 @@ type maxrateFlags struct {
 	bad, width string
 	workload   string
 	cluster    clusterFlags
+	agents     agentFlags
 }
 
 // newMaxrateCommand returns `dyno maxrate`.
@@ -67,13 +69,38 @@ Exit codes: 0 an interval was found, 1 a record was lost, duplicated, reordered 
 				return err
 			}
 			cfg.Dyno[0] = cmp.Or(cfg.Dyno[0], opt.Child[0])
-			_, err := bench.RunMaxrate(cmd.Context(), opt, cfg)
-			return labError(err)
+			if fl.agents.kubernetes {
+				return fl.printManifest(cmd, opt, cfg)
+			}
+			return fl.agents.lend(cmd, &opt, func() error {
+				_, err := bench.RunMaxrate(cmd.Context(), opt, cfg)
+				return labError(err)
+			})
 		},
 	}
 	addMaxrateFlags(cmd, &cfg, &fl)
 	addLabFlags(cmd, &opt)
+	fl.agents.add(cmd)
 	return cmd
+}
+
+// printManifest prints the manifest that runs the search on Kubernetes.
+func (fl *maxrateFlags) printManifest(cmd *cobra.Command, opt bench.Options, cfg bench.MaxrateConfig) error {
+	opt.Agents.Count, opt.CheckOnly = fl.agents.count, true
+	if _, err := bench.RunMaxrate(cmd.Context(), opt, cfg); err != nil {
+		return labError(err)
+	}
+	var load loadgen.Config
+	if fl.workload != "" { // for the names of its sample files
+		if err := loadgen.ApplyWorkloadFile(fl.workload, &load, cmd.Flags().Changed); err != nil {
+			return exitcode.Wrap(exitcode.Usage, err)
+		}
+	}
+	job := fl.agents.job(cmd, load.Workload.Samples)
+	if err := job.AddLogin(cfg.TLS, cfg.SASL, flagValue(cmd, "command-config")); err != nil {
+		return exitcode.Wrap(exitcode.Usage, err)
+	}
+	return printManifest(cmd, job)
 }
 
 func addMaxrateFlags(cmd *cobra.Command, cfg *bench.MaxrateConfig, fl *maxrateFlags) {

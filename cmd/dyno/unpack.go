@@ -2,8 +2,12 @@ package main
 
 import (
 	"errors"
+	"io/fs"
+	"os"
 	"os/signal"
+	"path/filepath"
 
+	"dyno/bench/record"
 	"dyno/cmd/internal/exitcode"
 	"dyno/cmd/internal/fleet"
 
@@ -15,9 +19,9 @@ func newUnpackCommand() *cobra.Command {
 	var result loadResultFlags
 	cmd := &cobra.Command{
 		Use:   "unpack --out DIR",
-		Short: "Save the result of `dyno load --kubernetes` from the log of its Job",
-		Long: `Read the log of a load on Kubernetes from standard input, print it, and save the result directory that
-it contains. The exit code is the exit code of the load, or 69 if the log contains no complete result.`,
+		Short: "Save the result of a command with --kubernetes from the log of its Job",
+		Long: `Read the log of dyno load, compare or maxrate on Kubernetes from standard input, print it, and save the
+result directory that it contains. The exit code is that of the command, or 69 if the log contains no complete result.`,
 		Example: "  kubectl logs --follow job/dyno-load | dyno unpack --out load-result",
 		Args:    noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -30,22 +34,43 @@ it contains. The exit code is the exit code of the load, or 69 if the log contai
 			signal.Reset(shutdownSignals()...) // the context cannot interrupt a read of standard input
 			code, err := fleet.Unpack(cmd.InOrStdin(), cmd.OutOrStdout(), result.out)
 			if err == nil && code != 0 {
-				return exitcode.Errorf(code, "the load exited with code %d; its result is in %s", code, result.out)
+				return exitcode.Errorf(code, "the command exited with code %d; its result is in %s", code, result.out)
 			}
 			return exitcode.Wrap(exitcode.Unavailable, err)
 		},
 	}
 	cmd.Flags().StringVar(&result.out, "out", "", "directory for the result")
-	removeStaleOutputFirst(cmd, result.removeStaleOutput)
+	removeStaleOutputFirst(cmd, func() error {
+		if _, err := record.Open(result.out); err != nil || result.out == "" { // the files may be the user's own
+			return result.removeStaleOutput()
+		}
+		return errors.Join(result.removeStaleOutput(), record.Forget(result.out, labFiles...))
+	})
 	return cmd
 }
 
-// packResult prints the result directory of a load that ended with err, and returns err.
+// labFiles lists the files in the result of a comparison or a search. An old verdict must not outlive a failed unpack.
+var labFiles = []string{"verdict.json", "summary.md", "junit.xml", "ledger.jsonl", "run.json", "bench.txt",
+	"report.html", "response.hlog"}
+
+// resultDir returns the directory to which the command has written its result, or "" if it has written none.
+func resultDir(cmd *cobra.Command) string {
+	if cmd.Flag("out") != nil {
+		return flagValue(cmd, "out")
+	}
+	root := flagValue(cmd, "results") // the root is new, so it has at most one result
+	if found, _ := fs.Glob(os.DirFS(root), "*/"+record.RunFile); len(found) > 0 {
+		return filepath.Join(root, filepath.Dir(found[len(found)-1]))
+	}
+	return ""
+}
+
+// packResult prints the result directory of a command that ended with err, and returns err.
 func packResult(cmd *cobra.Command, err error) error {
 	code := 0
 	if err != nil {
 		code = exitCode(err, nil)
 	}
-	packErr := fleet.Pack(cmd.OutOrStdout(), cmd.Flag("out").Value.String(), code)
+	packErr := fleet.Pack(cmd.OutOrStdout(), resultDir(cmd), code)
 	return errors.Join(err, exitcode.Wrap(exitcode.Unavailable, packErr))
 }

@@ -116,7 +116,7 @@ func (n *Nodes) connect(ctx context.Context, p *Project, ready process.Shell, ad
 		}
 		brokers = p.RF // the nodes need not be brokers
 	}
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Second) // a starting node may accept a request and never answer it
+	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
 	c, err := Connect(ctx, Endpoint{Brokers: []string{address}})
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"dyno/bench/internal/process"
+	"dyno/internal/dialer"
 	"dyno/internal/proc"
 	"dyno/internal/textfile"
 	"dyno/loadgen"
@@ -53,6 +54,9 @@ func Connect(ctx context.Context, e Endpoint) (*Cluster, error) {
 	if err != nil {
 		return nil, asUsage(err)
 	}
+	if dialer.Replaced(ctx) {
+		login = append(login, kgo.Dialer(dialer.From(ctx)))
+	}
 	c := &Cluster{endpoint: e, TopicIDs: map[string]string{}}
 	c.client, err = kgo.NewClient(append(login, kgo.SeedBrokers(e.Brokers...), kgo.ClientID("dyno-compare"),
 		kgo.DisableClientMetrics(), kgo.MetadataMinAge(10*time.Millisecond), kgo.RequestRetries(len(e.Brokers)+1),
@@ -74,6 +78,28 @@ func Connect(ctx context.Context, e Endpoint) (*Cluster, error) {
 	c.ID, c.brokers = m.Cluster, m.Brokers
 	return c, nil
 }
+
+// ConnectToAll is one short attempt of Connect that also fails unless the cluster lists as many brokers as the
+// endpoint, and all of them answer.
+func ConnectToAll(ctx context.Context, e Endpoint) (*Cluster, error) {
+	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
+	defer cancel()
+	c, err := Connect(ctx, e)
+	if err != nil {
+		return nil, err
+	}
+	if err = c.Lost(ctx); len(c.brokers) < len(e.Brokers) {
+		err = fmt.Errorf("the cluster lists %d brokers, want %d", len(c.brokers), len(e.Brokers))
+	}
+	if err != nil {
+		c.Close()
+		return nil, err
+	}
+	return c, nil
+}
+
+// attemptTimeout limits an attempt to reach a starting node, which may accept a request and never answer it.
+const attemptTimeout = 5 * time.Second
 
 // Close closes the connection. It does not delete the topics.
 func (c *Cluster) Close() { c.client.Close() }

@@ -23,10 +23,11 @@ import (
 	"dyno/loadgen"
 )
 
-// These are the names of the two kinds of comparison in results.
+// These are the names of the kinds of comparison in results.
 const (
 	LaneClusters = "clusters"
 	LaneBroker   = "broker"
+	LaneImages   = "images"
 )
 
 // These are the names of the values that a run measures.
@@ -62,12 +63,14 @@ const (
 type Load struct {
 	// Config describes the records and their pace. Its brokers, login and topics are replaced for each run.
 	Config loadgen.Config
-	Lane   string         // LaneClusters or LaneBroker; only the latter measures the brokers' CPU time
+	Lane   string         // the kind of comparison; LaneClusters does not measure the brokers' CPU time
 	Facts  map[string]any // additional entries for the result's configuration
 	// Deciding holds the metrics that decide the verdict. Prepare sets it, and the caller may then remove metrics.
 	Deciding []gate.Metric
 	// Sequential selects the thresholds and the validity of runs for gate.SequentialRule. Set it before Prepare.
 	Sequential bool
+	// Agents is the number of agents that share the load, or 0. Set it before Prepare.
+	Agents int
 	// Notes says which settings of the workload the runs do not apply, for the result. Prepare sets it.
 	Notes []string
 
@@ -107,7 +110,7 @@ func (l *Load) Prepare(warmup, window time.Duration, notes io.Writer) error {
 	case len(l.Deciding) == 0:
 		return fmt.Errorf("%w: a fixed rate at acks 0 measures nothing: add consumers, or saturate", process.ErrUsage)
 	}
-	return Validate(*c)
+	return ValidateOn(*c, l.Agents)
 }
 
 // dropIgnored removes the settings that a comparison cannot apply, and writes a note about each.
@@ -152,12 +155,30 @@ func (l *Load) ShortRun() (warmup, window time.Duration) {
 	if c.Rate > 0 {
 		window = max(window, time.Duration(min(100/c.Rate, 5)*1e3)*time.Millisecond)
 	}
+	if l.Agents > 0 {
+		window = max(window, 2*agentOverhead)
+	}
 	return window / 5, window
 }
 
+// agentOverhead is about the time that agents need to start a run together, and to deliver its records for
+// verification.
+const agentOverhead = 500 * time.Millisecond
+
+// RunTime estimates how long a run takes. Call it after Prepare.
+func (l *Load) RunTime() time.Duration {
+	if l.Agents > 0 {
+		return l.Config.Warmup + l.Config.Duration + agentOverhead
+	}
+	return l.Config.Warmup + l.Config.Duration
+}
+
 // Validate checks a workload that has no brokers yet. Error: ErrUsage.
-func Validate(c loadgen.Config) error {
-	c.Brokers, c.Create = []string{"unset:9092"}, true
+func Validate(c loadgen.Config) error { return ValidateOn(c, 0) }
+
+// ValidateOn is like Validate, for a workload that the given number of agents share.
+func ValidateOn(c loadgen.Config, agents int) error {
+	c.Brokers, c.Create, c.Agents = []string{"unset:9092"}, true, make([]loadgen.Agent, agents)
 	return asUsage(c.Validate())
 }
 
@@ -184,7 +205,7 @@ func (l *Load) selectMetrics() {
 		gate.Metric
 		applies bool
 	}{
-		{form.Metric(valueCPU, CPU), l.Lane == LaneBroker},
+		{form.Metric(valueCPU, CPU), l.Lane != LaneClusters},
 		{form.Metric(valueSaturated, Throughput), c.Rate == 0},
 		{form.Metric(valueP50, Median), timed && c.Rate > 0},
 		{form.Metric(valueP99, Tail), timed && paced},
@@ -203,7 +224,7 @@ func (l *Load) Metrics() []gate.Metric { return l.Deciding }
 func (l *Load) Units() []record.Unit {
 	return slices.DeleteFunc(slices.Clone(units), func(u record.Unit) bool {
 		c := &l.Config
-		return u.Name == valueCPU && l.Lane != LaneBroker || u.Name == valueEndToEnd && c.Consumers+c.Groups == 0 ||
+		return u.Name == valueCPU && l.Lane == LaneClusters || u.Name == valueEndToEnd && c.Consumers+c.Groups == 0 ||
 			u.Name == valueSaturated && c.Rate > 0 || u.Name == valueRate && c.Rate == 0
 	})
 }
@@ -227,8 +248,9 @@ func (l *Load) Described() map[string]any {
 }
 
 // Run performs one run against a cluster. The optional callback returns the CPU seconds that the brokers have used. If
-// the cluster makes the run fail, the outcome says so. An error means that ctx ended or that the workload is invalid.
-// The load generator's result may be nil. A short run, or a run without a name, shows no progress.
+// the cluster makes the run fail, the outcome says so. An error means that ctx ended, that the workload is invalid, or
+// that an agent is missing. The load generator's result may be nil. A short run, or a run without a name, shows
+// no progress.
 func (l *Load) Run(ctx context.Context, in *lab.Lab, name string, cfg loadgen.Config,
 	cpu func() float64) (out paired.Outcome, r *loadgen.Result, err error) {
 	var marks []float64
@@ -240,12 +262,16 @@ func (l *Load) Run(ctx context.Context, in *lab.Lab, name string, cfg loadgen.Co
 	if name != "" && !short {
 		cfg.Progress = in.Live(name)
 	}
-	waits := watchWaits(&cfg, func() {
+	generate := loadgen.Run
+	if l.Agents > 0 {
+		generate = in.Opt.Agents.Run
+	}
+	waits := watchWaits(&cfg, l.Agents > 0, func() {
 		if cpu != nil {
 			marks = append(marks, cpu())
 		}
 	})
-	r, err = loadgen.Run(ctx, cfg)
+	r, err = generate(ctx, cfg)
 	switch {
 	case r != nil && r.Violation() != "":
 		return paired.Outcome{Status: paired.Failed, Problem: r.Violation()}, r, nil
@@ -253,12 +279,14 @@ func (l *Load) Run(ctx context.Context, in *lab.Lab, name string, cfg loadgen.Co
 		return out, r, context.Cause(ctx)
 	case errors.Is(err, loadgen.ErrUsage):
 		return out, r, asUsage(err)
+	case errors.Is(err, loadgen.ErrAgent):
+		return out, r, err
 	case err != nil:
 		return paired.Outcome{Status: paired.Invalid, Problem: textfile.PrintableLine(err.Error())}, r, nil
 	}
-	out.Values, out.LongestMS = l.values(r, marks), math.Round(l.longestWait(waits, &cfg).Seconds()*1e4)/10
+	out.Values, out.LongestMS = l.values(r, marks), math.Round(l.longestWait(waits, &cfg, r).Seconds()*1e4)/10
 	onlyCPU := len(l.Deciding) == 1 && l.Deciding[0].Name == valueCPU
-	out.Lagged = cfg.Rate > 0 && r.Saturated == loadgen.BottleneckGenerator && !onlyCPU
+	out.Lagged = (cfg.Rate > 0 || l.Lane == LaneImages) && r.Saturated == loadgen.BottleneckGenerator && !onlyCPU
 	out.Status, out.Problem = l.validity(r, &out)
 	if cfg.Rate > 0 && (r.Saturated == loadgen.BottleneckCluster || r.Saturated == loadgen.BottleneckDisk) {
 		in.CautionOnce(
@@ -288,7 +316,7 @@ func (l *Load) values(r *loadgen.Result, marks []float64) map[string]float64 {
 	}
 	if millions := float64(r.Detail.Confirmed) / 1e6; millions > 0 {
 		v[valueClientCPU] = r.ClientCPUS / millions
-		if len(marks) == 2 {
+		if len(marks) == 2 && marks[1] >= marks[0] { // a mark that could not be read is NaN
 			v[valueCPU] = (marks[1] - marks[0]) / millions
 		}
 	}

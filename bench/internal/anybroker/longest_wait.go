@@ -16,10 +16,20 @@ type waitWatch struct {
 	marked    time.Time    // the latest call of Config.Marked, which is finally the end of the window
 }
 
-// watchWaits installs the callbacks of a waitWatch. Call it right before the run.
-func watchWaits(cfg *loadgen.Config, marked func()) *waitWatch {
+// watchWaits installs the callbacks of a waitWatch. Call it right before the run. Agents do not report each
+// acknowledgement, so the start of the window then stands for the first record.
+func watchWaits(cfg *loadgen.Config, agents bool, marked func()) *waitWatch {
 	w := &waitWatch{began: time.Now()}
-	cfg.Marked = func() { w.marked = time.Now(); marked() }
+	cfg.Marked = func() {
+		w.marked = time.Now()
+		if agents {
+			w.firstSent.CompareAndSwap(0, int64(w.marked.Sub(w.began)))
+		}
+		marked()
+	}
+	if agents {
+		return w
+	}
 	cfg.Acked = func(_ int32, service time.Duration) {
 		if w.firstSent.Load() == 0 {
 			w.firstSent.Store(int64(time.Since(w.began) - service))
@@ -38,8 +48,11 @@ func (w *waitWatch) overhead() time.Duration {
 
 // longestWait returns the longest wait of a run that has just ended. A cluster may always be slow to connect to, so
 // only the excess over its fastest run counts. Joining a group takes too irregular a time to count at all.
-func (l *Load) longestWait(w *waitWatch, cfg *loadgen.Config) time.Duration {
+func (l *Load) longestWait(w *waitWatch, cfg *loadgen.Config, r *loadgen.Result) time.Duration {
 	overhead, longest := w.overhead(), time.Duration(w.longest.Load())
+	if r.Service != nil && l.Agents > 0 {
+		longest = time.Duration(r.Service.Max)
+	}
 	if cfg.Groups > 0 {
 		return longest
 	}

@@ -22,7 +22,7 @@ func TestWaitWatchCoversTheWholeRun(t *testing.T) {
 			{"a stall after the window", 900 * ms, ms, 800 * ms, 800 * ms},
 		} {
 			cfg := loadgen.Config{Brokers: []string{"a"}}
-			w := watchWaits(&cfg, func() {})
+			w := watchWaits(&cfg, false, func() {})
 			<-time.After(c.connect + c.warmup)
 			cfg.Acked(0, c.warmup)
 			cfg.Marked()
@@ -30,7 +30,7 @@ func TestWaitWatchCoversTheWholeRun(t *testing.T) {
 			cfg.Acked(0, ms)
 			cfg.Marked()
 			<-time.After(c.verify)
-			if got := l.longestWait(w, &cfg); got != c.want {
+			if got := l.longestWait(w, &cfg, &loadgen.Result{}); got != c.want {
 				t.Errorf("%s: got %v, want %v", c.name, got, c.want)
 			}
 		}

@@ -3,6 +3,7 @@ package compare
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -16,6 +17,7 @@ import (
 	"dyno/bench/internal/process"
 	"dyno/bench/paired"
 	"dyno/internal/proc"
+	"dyno/internal/textfile"
 	"dyno/loadgen"
 
 	"golang.org/x/sys/unix"
@@ -43,6 +45,10 @@ type clusterRuns struct {
 	broken    bool                 // whether a broker was lost, so that waiting for it is futile
 	sync      bool                 // whether both sides have brokers on this machine
 	pause     time.Duration
+
+	// Only a comparison of images knows the brokers' CPU seconds, and the machine of each agent.
+	cpu      func(context.Context, paired.Side) float64
+	machines map[string]string
 }
 
 // earlyEnd is an error that ends the comparison with a verdict.
@@ -78,6 +84,9 @@ func (c *clusterRuns) open(ctx context.Context) error {
 		}
 		c.clusters = append(c.clusters, cluster)
 	}
+	if err := c.awaitAgents(ctx); err != nil {
+		return err
+	}
 	for i, cluster := range c.clusters {
 		cfg := c.load.Config
 		if cfg.Topic == "" {
@@ -102,6 +111,16 @@ func (c *clusterRuns) open(ctx context.Context) error {
 	return ctx.Err()
 }
 
+// awaitAgents waits for the agents, if there are any, so that a missing agent ends the comparison before it changes a
+// cluster.
+func (c *clusterRuns) awaitAgents(ctx context.Context) error {
+	if wait := c.lab.Opt.Agents.Wait; wait != nil {
+		c.lab.Progress.Clear()
+		return wait(ctx)
+	}
+	return nil
+}
+
 // planWriteback decides how to keep the writeback of one run out of the next run, if both sides share a machine.
 func (c *clusterRuns) planWriteback(ctx context.Context) {
 	other := c.cluster(paired.Head).Machines(ctx)
@@ -110,8 +129,11 @@ func (c *clusterRuns) planWriteback(ctx context.Context) {
 	})
 	c.sync, c.pause = slices.Contains(shared, anybroker.ThisMachine), max(c.req.Pause, 0)
 	if c.sync {
-		c.lab.CautionLast(
-			"A and B share this machine with the load generator, so dyno synced the disks before each run")
+		neighbour := "the load generator"
+		if c.load.Agents > 0 {
+			neighbour = "the coordinator and any local agents"
+		}
+		c.lab.CautionLast("A and B share this machine with " + neighbour + ", so dyno synced the disks before each run")
 	} else if len(shared) > 0 && c.req.Pause == 0 {
 		c.pause = writebackPause
 		fmt.Fprintf(c.lab.Opt.Err,
@@ -119,6 +141,9 @@ func (c *clusterRuns) planWriteback(ctx context.Context) {
 			c.pause)
 	}
 }
+
+// confirm has nothing to add, because each run has checked its cluster.
+func (c *clusterRuns) confirm(context.Context) error { return nil }
 
 // close restores the setting and deletes the topics, even if ctx has ended. A topic that cannot be deleted is only a
 // warning, so that the verdict on a failed cluster is not lost.
@@ -246,7 +271,7 @@ func (c *clusterRuns) run(ctx context.Context, name string, side paired.Side,
 	}
 	lost := check()
 	if lost == nil {
-		if out, r, err = c.load.Run(ctx, c.lab, name, cfg, nil); err != nil {
+		if out, r, err = c.generate(ctx, name, side, cfg); err != nil {
 			return out, r, err
 		}
 		lost = check()
@@ -266,4 +291,28 @@ func (c *clusterRuns) run(ctx context.Context, name string, side paired.Side,
 				"or raise the quota", letter, r.Throttled.Round(time.Millisecond))
 	}
 	return out, r, cmp.Or(ctx.Err(), err)
+}
+
+// generate sends the load of one run, and adds what the generators did to the result.
+func (c *clusterRuns) generate(ctx context.Context, name string, side paired.Side,
+	cfg loadgen.Config) (out paired.Outcome, r *loadgen.Result, err error) {
+	var cpu func() float64
+	if c.cpu != nil {
+		cpu = func() float64 { return c.cpu(ctx, side) }
+	}
+	if out, r, err = c.load.Run(ctx, c.lab, name, cfg, cpu); errors.Is(err, loadgen.ErrAgent) {
+		return out, r, unmeasurable("%s", textfile.PrintableLine(err.Error()))
+	} else if r == nil {
+		return out, r, err
+	}
+	g := c.described.Generators
+	if g.Runs++; r.Saturated == loadgen.BottleneckGenerator {
+		g.Limited++
+	}
+	if fleet := r.Detail.Fleet; fleet != nil {
+		for _, a := range fleet.Agents {
+			g.Add(conclusion.Generator{Name: a.Name, Machine: c.machines[a.Name], CPUSeconds: a.ClientCPUS})
+		}
+	}
+	return out, r, err
 }

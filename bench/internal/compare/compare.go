@@ -1,7 +1,7 @@
 // Package compare compares the performance of two commits or of two clusters. It runs both in the order that package
 // gate prescribes, and writes the verdict. All kinds of comparison share session.go and write_result.go. They differ in
 // their paired.Environment: dyno_commits.go for commits of dyno, other_broker_commits.go for commits of another broker,
-// and clusters.go for running clusters.
+// clusters.go for running clusters, and images.go for images on Kubernetes.
 package compare
 
 import (
@@ -245,10 +245,15 @@ func (c Comparison) Rule() (gate.Rule, string, error) {
 // ErrBusy, ErrNoSpace, ErrStart, *benchmark.BadHead, *Fault, *lab.Interrupted, and the errors of bench/build and
 // bench/paired.
 func Run(ctx context.Context, opt lab.Options, cfg Comparison) (_ *conclusion.Verdict, err error) {
-	if err := ForgetVerdict(opt); err != nil {
-		return nil, err
+	if !opt.CheckOnly {
+		if err := ForgetVerdict(opt); err != nil {
+			return nil, err
+		}
 	}
 	switch {
+	case cfg.Clusters == nil && (opt.Agents.Count > 0 || opt.CheckOnly):
+		return nil, fmt.Errorf("%w: agents need running clusters (--a, --b) or images (--a-image, --b-image), because "+
+			"the brokers of --base listen only on this machine", process.ErrUsage)
 	case opt.Disk.IsZero():
 	case cfg.Clusters != nil:
 		return nil, fmt.Errorf("%w: --disk applies only to brokers that dyno starts, not to running clusters",

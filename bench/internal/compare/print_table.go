@@ -75,7 +75,7 @@ func (c *session) explain(w io.Writer, v *conclusion.Verdict) {
 	}
 	rule, subject := v.Decision.Rule, "commit"
 	if c.clusters != nil {
-		subject = "cluster"
+		subject = c.clusters.Kind()
 	}
 	fmt.Fprintf(w, v.Named(
 		"\nbase and head are medians. change: an interval from up to %d blocks that contains the true change from\n"+
@@ -83,7 +83,7 @@ func (c *session) explain(w io.Writer, v *conclusion.Verdict) {
 			"detectable: the smallest change that 95 of 100 such comparisons detect. Rows without a change are "+
 			"informational.\n"+
 			"By design, two identical %ss look worse in at most %.1f %% of comparisons, before the confirmation;\n"+
-			"a %s that is worse by its bound passes in at most %.1f %%.\n"),
+			"any %s that is worse by its bound passes in at most %.1f %%.\n"),
 		v.Decision.Look, 100*rule.PassConfidence, subject, 100*rule.Alpha, subject, 100*v.Decision.FalsePass)
 	if c.toolchain != "" && rule.Confirm > 0 && len(v.Decision.Findings) > 0 {
 		fmt.Fprintf(w, "Findings are confirmed on the same machine with relinked programs, so effects specific to "+

@@ -45,7 +45,7 @@ const (
 // The durations are the defaults for a long run.
 func (c *Comparison) prepareLoad(opt *lab.Options, load *anybroker.Load, warmup, window time.Duration) (err error) {
 	// A switch command and a pause take long, and may leave the brokers cold, so short runs would save little.
-	load.Sequential = c.Sequential()
+	load.Sequential, load.Agents = c.Sequential(), opt.Agents.Count
 	if load.Sequential && (c.Clusters == nil || c.Clusters.Switch == "" && c.Clusters.Pause <= 0) {
 		warmup, window = load.ShortRun()
 	}
@@ -59,11 +59,13 @@ func (c *Comparison) prepareLoad(opt *lab.Options, load *anybroker.Load, warmup,
 	if err := cmp.Or(load.Prepare(c.Warmup, c.Window, opt.Err), c.prepareBlocks()); err != nil {
 		return err
 	}
-	rule := LoadRule(load.Metrics(), c.Looks, c.Clusters != nil)
+	control := load.Lane == anybroker.LaneClusters // these brokers cannot be restarted
+	rule := LoadRule(load.Metrics(), c.Looks, control)
 	if load.Sequential {
-		rule = gate.SequentialRule(load.Metrics(), benchmark.RunsPerBlock*(c.Warmup+c.Window).Seconds(),
-			c.Clusters == nil)
-		rule.Control = c.Clusters != nil
+		rule = gate.SequentialRule(load.Metrics(), benchmark.RunsPerBlock*load.RunTime().Seconds(), !control)
+		if rule.Control = control; load.Lane == anybroker.LaneImages {
+			rule.Sequential.LinkSeconds, rule.Sequential.Seconds = c.Clusters.startTime().Seconds(), imageTime.Seconds()
+		}
 	}
 	c.plan.Rule, err = c.restrict(rule)
 	load.Deciding = c.plan.Rule.Metrics

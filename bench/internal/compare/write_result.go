@@ -171,7 +171,7 @@ func (c *session) record(led *paired.Ledger, v *conclusion.Verdict) *record.Run 
 		Question:    fmt.Sprintf("Is %.10s slower than %.10s?", c.head.Hash, c.base.Hash),
 		Expectation: "No metric is worse by its bound or more."}
 	if c.clusters != nil {
-		run.Question = "Is cluster B slower than cluster A?"
+		run.Question = fmt.Sprintf("Is %s B slower than %[1]s A?", c.clusters.Kind())
 	}
 	run.Config["seed"] = fmt.Sprint(led.Header.Seed) // a JSON number cannot hold every uint64
 	run.Config["lab"] = led.Header.Lab

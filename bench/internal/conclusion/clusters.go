@@ -18,6 +18,9 @@ type Clusters struct {
 	// Settled describes the load before the first block of runs, for A and then for B. It is shorter if that load was
 	// skipped or did not end.
 	Settled []Settled `json:"settled,omitempty"`
+	// Images is set in a comparison of images, for A and then for B. The fields A and B then name the images.
+	Images     []Image     `json:"images,omitempty"`
+	Generators *Generators `json:"generators,omitempty"`
 }
 
 // Setting is one setting of both clusters. A value that could not be read is Unknown.
@@ -42,6 +45,14 @@ var SettingStates = []string{Unequal, Unknown, Equal}
 type Settled struct {
 	Steady  bool    `json:"steady"` // false if the time limit ended the load
 	Seconds float64 `json:"seconds"`
+}
+
+// Kind returns what A and B are: the word cluster or image.
+func (c *Clusters) Kind() string {
+	if c.Images != nil {
+		return "image"
+	}
+	return "cluster"
 }
 
 // With returns the settings that are in the given state.
@@ -81,9 +92,10 @@ func (c *Clusters) steadiness() (text string, steady bool) {
 	return strings.Join(parts, ", and "), c.Settled[0].Steady && c.Settled[1].Steady
 }
 
-// control describes how much A differed from itself. The text is empty if the comparison ended before an analysis.
+// control describes how much A differed from itself. The text is empty if the comparison ended before an analysis,
+// and for images, whose brokers are restarted instead.
 func (v *Verdict) control() (text string, withheld bool) {
-	if v.Decision == nil || v.Decision.Look == 0 {
+	if v.Decision == nil || v.Decision.Look == 0 || v.Clusters.Images != nil {
 		return "", false
 	}
 	var parts []string
@@ -94,10 +106,13 @@ func (v *Verdict) control() (text string, withheld bool) {
 	return "A differs from itself by " + strings.Join(parts, ", "), withheld
 }
 
-// Conditions returns the lines that qualify a comparison of clusters: the settings, the steadiness and the control.
+// Conditions returns the lines that qualify a comparison of clusters: the settings, what ran where, the steadiness and
+// the control.
 func (v *Verdict) Conditions() []string {
-	steadiness, _ := v.Clusters.steadiness()
-	lines := append(v.Clusters.Differences(), "settling: "+steadiness)
+	lines := append(v.Clusters.Differences(), v.Clusters.placement()...)
+	if steadiness, _ := v.Clusters.steadiness(); v.Clusters.Images == nil {
+		lines = append(lines, "settling: "+steadiness)
+	}
 	if control, _ := v.control(); control != "" {
 		lines = append(lines, "control: "+control)
 	}
@@ -116,6 +131,9 @@ func clusterJudgements(v *Verdict) []Judgement {
 	case unknown != "":
 		alike = Judgement{record.Unclear, "Settings partly unknown", "the clusters do not report " + unknown}
 	}
+	if v.Clusters.Images != nil {
+		return append([]Judgement{alike}, v.Clusters.placementJudgements()...)
+	}
 	text, steady := v.Clusters.steadiness()
 	list := []Judgement{alike, {record.Unclear, "Not known to be steady", text}}
 	if steady {
@@ -127,7 +145,7 @@ func clusterJudgements(v *Verdict) []Judgement {
 	case text != "":
 		list = append(list, Judgement{record.OK, "Control: A against A", text})
 	}
-	return list
+	return append(list, v.Clusters.placementJudgements()...)
 }
 
 var sideWord = regexp.MustCompile(`\b(base|head|null-head)\b`)

@@ -42,7 +42,7 @@ func comparisonAnswer(run *record.Run, v *Verdict) Answer {
 		a.Judgements[0] = Judgement{record.Unclear, "Commits not comparable", v.Text}
 	}
 	if v.Clusters != nil {
-		a.Title, a.Judgements = "Is cluster B worse than cluster A?", clusterJudgements(v)
+		a.Title, a.Judgements = fmt.Sprintf("Is %s B worse than %[1]s A?", v.Clusters.Kind()), clusterJudgements(v)
 		a.Detail = fmt.Sprintf("A is %s. B is %s.", v.Clusters.A, v.Clusters.B)
 		if v.Verdict == gate.Unmeasurable {
 			a.Text = "No answer: " + v.Text

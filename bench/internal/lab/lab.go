@@ -17,6 +17,7 @@ import (
 	"dyno/bench/internal/process"
 	"dyno/bench/internal/report"
 	"dyno/bench/record"
+	"dyno/loadgen"
 )
 
 // Options configures the directories and the output of a lab. A zero field selects the default.
@@ -36,8 +37,22 @@ type Options struct {
 	Disk limiteddisk.Limits
 	// Queue makes the lab wait while another lab measures on this machine, instead of returning ErrBusy.
 	Queue bool
+	// Agents, if its Count is set, sends the loads of a comparison of clusters or a search on a running cluster.
+	Agents Agents
+	// CheckOnly makes a comparison of clusters or a rate search return once it has validated the request. It then
+	// contacts no cluster, writes no file and has no result.
+	CheckOnly bool
 
 	settings
+}
+
+// Agents is a fixed set of processes that share each load.
+type Agents struct {
+	Count int
+	// Wait, if set, returns once all agents have joined. Run must wait itself if Wait has not been called.
+	Wait func(context.Context) error
+	// Run is like loadgen.Run. It returns loadgen.ErrAgent if an agent is missing, which ends the benchmark.
+	Run func(context.Context, loadgen.Config) (*loadgen.Result, error)
 }
 
 // settings are options that the lab sets itself. Only tests override them.
@@ -193,6 +208,9 @@ func (l *Lab) CautionOnce(text string) {
 func (l *Lab) Finish(run *record.Run) {
 	l.Env.After = machine.ReadPressures()
 	run.Environment = l.Env
+	if n := l.Opt.Agents.Count; n > 0 {
+		run.Config["agents"] = n
+	}
 	if l.Prioritized.Load() {
 		run.Config["generator_nice"] = process.PriorityNice
 	}

@@ -132,9 +132,12 @@ func (f *Family) members() (found []procfs.ProcStat) {
 }
 
 // CPU returns the CPU seconds that the family has used, including those of the children that a member has reaped.
-func (f *Family) CPU() (seconds float64) {
+func (f *Family) CPU() float64 { return CPUWithChildren(f.members()) }
+
+// CPUWithChildren returns the CPU seconds of the processes, and of the children that they have reaped.
+func CPUWithChildren(processes []procfs.ProcStat) (seconds float64) {
 	const ticksPerSecond = 100 // USER_HZ; see proc_pid_stat(5)
-	for _, s := range f.members() {
+	for _, s := range processes {
 		own, _ := cpuClock(s.PID)
 		seconds += cmp.Or(own, s.CPUTime()) + float64(s.CSTime+s.CUTime)/ticksPerSecond
 	}

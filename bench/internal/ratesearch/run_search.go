@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"dyno/bench/cell"
+	"dyno/bench/internal/anybroker"
 	"dyno/bench/internal/conclusion"
 	"dyno/bench/internal/lab"
 	"dyno/bench/internal/process"
@@ -109,6 +110,19 @@ func (c *Config) validate() error {
 	return nil
 }
 
+// validateAgents checks that the given number of agents can share the trials.
+func (c *Config) validateAgents(agents int) error {
+	if agents == 0 {
+		return nil
+	} else if len(c.Brokers) == 0 {
+		return fmt.Errorf("%w: agents need a running cluster: name it with --brokers", process.ErrUsage)
+	}
+	spec := c.spec()
+	load, err := spec.Config()
+	load.Rate = max(c.Search.Start, 1)
+	return cmp.Or(err, anybroker.ValidateOn(load, agents))
+}
+
 // described returns the effective configuration that is stored in the result. Results are public, so the addresses and
 // the topic of an existing cluster are stored only as checksums. The partition and replica counts of such a topic are
 // omitted unless Config.Create is set.
@@ -159,14 +173,16 @@ const externalLedgerAge = 10 * time.Minute
 // ErrStart, ErrViolation, and ErrInvalid if no rate was confirmed or the generator was the bottleneck.
 func Run(ctx context.Context, opt lab.Options, cfg Config) (_ *record.Run, err error) {
 	cfg.setDefaults()
-	if err := cmp.Or(cfg.validate(), cfg.validateShape()); err != nil {
+	if err := cmp.Or(cfg.validate(), cfg.validateShape(), cfg.validateAgents(opt.Agents.Count)); err != nil {
 		return nil, err
 	}
 	plan, err := maxrate.New(cfg.Search)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %v", process.ErrUsage, err)
 	}
-	cfg.Search = plan.Config()
+	if cfg.Search = plan.Config(); opt.CheckOnly {
+		return nil, nil
+	}
 	if len(cfg.Brokers) == 0 {
 		opt.Source = record.SourceOf(cfg.Dyno[0])
 	}
@@ -176,6 +192,9 @@ func Run(ctx context.Context, opt lab.Options, cfg Config) (_ *record.Run, err e
 		DiskNeed: cfg.diskNeed(maxrate.Trial{Rate: cfg.Search.Start})}
 	if len(cfg.Brokers) > 0 {
 		e.Fresh = externalLedgerAge
+	}
+	if n := opt.Agents.Count; n > 0 { // a search with other agents must not resume this search
+		e.Config["agents"] = n
 	}
 	if s.Execution, err = lab.OpenExecution(ctx, &opt, e, lab.ExperimentConfig{Dyno: cfg.Dyno}, 1); err != nil {
 		return nil, err
@@ -252,6 +271,8 @@ func (s *search) measure(ctx context.Context, b *lab.CellEnv, t maxrate.Trial) e
 		s.Load = s.topics.manage(s.cfg.load)
 	case s.cfg.load != nil:
 		s.Load = s.cfg.load
+	case s.Lab.Opt.Agents.Count > 0:
+		s.Load = s.topics.manage(onAgents(s.Lab))
 	case len(s.cfg.Brokers) > 0:
 		s.Load = s.topics.manage(external(s.Lab))
 	default:

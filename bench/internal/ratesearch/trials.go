@@ -3,6 +3,7 @@ package ratesearch
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -14,6 +15,7 @@ import (
 	"dyno/bench/internal/process"
 	"dyno/bench/internal/ratesearch/maxrate"
 	"dyno/bench/record"
+	"dyno/loadgen"
 )
 
 // Trials runs the trials of a rate search. Each trial is a fixed-rate load on an existing cluster or on fresh brokers.
@@ -142,6 +144,29 @@ func external(l *lab.Lab) loader {
 	return func(ctx context.Context, name string, spec lab.LoadSpec) (*lab.LoadResult, map[string]float64, error) {
 		res, err := lab.GenerateLoad(ctx, l, spec, l.Live(name))
 		return &res, nil, err
+	}
+}
+
+// onAgents returns a function that puts load on an existing cluster from the lab's agents.
+func onAgents(l *lab.Lab) loader {
+	return func(ctx context.Context, name string, spec lab.LoadSpec) (*lab.LoadResult, map[string]float64, error) {
+		cfg, err := spec.Config()
+		if err != nil {
+			return nil, nil, err
+		}
+		cfg.Progress = l.Live(name)
+		r, err := l.Opt.Agents.Run(ctx, cfg)
+		behind := r != nil && r.Detail.Verification != nil && errors.Is(err, loadgen.ErrIncomplete) &&
+			!errors.Is(err, loadgen.ErrUnreachable) // only the consumers fell behind, which the result shows
+		switch {
+		case ctx.Err() != nil:
+			return nil, nil, ctx.Err()
+		case errors.Is(err, loadgen.ErrUsage):
+			return nil, nil, fmt.Errorf("%w: %w", process.ErrUsage, err)
+		case err != nil && !behind:
+			return nil, nil, err
+		}
+		return &lab.LoadResult{Report: r.Report, Detail: r.Detail, Violation: r.Violation()}, nil, nil
 	}
 }
 

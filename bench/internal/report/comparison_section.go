@@ -1,6 +1,7 @@
 package report
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -103,6 +104,9 @@ func (p *page) settings() (section, error) {
 	if !p.Clusters() {
 		return s, nil
 	}
+	if p.compared.Clusters.Images != nil {
+		s.Words = []string{"A difference in speed can come from any setting that is not equal."}
+	}
 	for _, state := range conclusion.SettingStates {
 		t := draw.Table{Title: strings.ToUpper(state[:1]) + state[1:], Head: []string{"setting", "A", "B"}}
 		for _, x := range p.compared.Clusters.With(state) {
@@ -110,6 +114,36 @@ func (p *page) settings() (section, error) {
 		}
 		s.table(t)
 	}
+	return s, nil
+}
+
+// placement builds the section that says which images, brokers and agents ran on which machines.
+func (p *page) placement() (section, error) {
+	s := section{ID: "placement", Title: "What ran where", Words: []string{
+		"The CPU times cover all windows. The section Machine describes only the coordinator's machine."}}
+	if !p.Clusters() {
+		return s, nil
+	}
+	c := p.compared.Clusters
+	images := draw.Table{Title: "Images", Head: []string{"image", "digest", "commit", "starts"}}
+	t := draw.Table{Title: "Processes", Head: []string{"process", "machine", "CPU seconds"}}
+	for i, image := range c.Images {
+		side := string(rune('A' + i))
+		images.Rows = append(images.Rows,
+			[]string{side, image.Digest, cmp.Or(image.Commit, conclusion.Unknown), fmt.Sprint(image.Starts)})
+		for _, b := range image.Brokers {
+			t.Rows = append(t.Rows,
+				[]string{fmt.Sprintf("broker %d of %s", b.Node, side), b.Machine, fmt.Sprintf("%.1f", b.CPUSeconds)})
+		}
+	}
+	if c.Generators != nil {
+		for _, a := range c.Generators.Agents {
+			t.Rows = append(t.Rows,
+				[]string{"agent " + a.Name, cmp.Or(a.Machine, conclusion.Unknown), fmt.Sprintf("%.1f", a.CPUSeconds)})
+		}
+	}
+	s.table(images)
+	s.table(t)
 	return s, nil
 }
 

@@ -58,7 +58,8 @@ type section struct {
 // sections lists the functions that build the sections of a report, in order. A section without charts or tables is
 // omitted.
 var sections = []func(*page) (section, error){
-	(*page).against, (*page).change, (*page).comparison, (*page).settings, (*page).waits, (*page).attribution,
+	(*page).against, (*page).change, (*page).comparison, (*page).placement, (*page).settings, (*page).waits,
+	(*page).attribution,
 	(*page).throughput, (*page).faults, (*page).load, (*page).stages, (*page).arms, (*page).rates, (*page).scaling,
 	(*page).latencyByThroughput, (*page).factors, (*page).disks, (*page).profile, (*page).measured,
 }

@@ -31,7 +31,7 @@ type Agent struct {
 	Progress    func(loadgen.Progress)
 }
 
-// Join connects to the coordinator and serves one run. It returns nil if the coordinator finished the run.
+// Join connects to the coordinator and serves its runs. It returns nil if the coordinator leaves between two runs.
 func (a *Agent) Join(ctx context.Context) error {
 	conn, err := a.dial(ctx)
 	if err != nil {
@@ -41,7 +41,7 @@ func (a *Agent) Join(ctx context.Context) error {
 	return a.serve(ctx, conn)
 }
 
-// ServeStdio serves one run for a coordinator at the other end of standard input and output. It uses only Build.
+// ServeStdio serves the runs of a coordinator at the other end of standard input and output. It uses only Build.
 func (a *Agent) ServeStdio(ctx context.Context) error {
 	// Deadlines and Close can interrupt a read or write only if the file is non-blocking.
 	if err := errors.Join(syscall.SetNonblock(0, true), syscall.SetNonblock(1, true)); err != nil {
@@ -76,11 +76,29 @@ func (a *Agent) dial(ctx context.Context) (net.Conn, error) {
 
 func (a *Agent) serve(ctx context.Context, conn stream) error {
 	p := newPeer(conn, "")
+	defer p.Close()
 	if err := a.awaitStart(ctx, p); err != nil {
-		_ = p.Close()
 		return err
 	}
-	return loadgen.ServeAgent(ctx, p, a.Progress)
+	for awaitRun(ctx, p) {
+		run := p.openChannel()
+		err := loadgen.ServeAgent(ctx, run, a.Progress)
+		run.release(err == nil)
+		if err != nil {
+			return err
+		}
+	}
+	if ctx.Err() != nil {
+		return errors.New("interrupted while waiting for the next run")
+	}
+	return nil
+}
+
+// awaitRun waits until the coordinator begins a run, and reports false if the connection or ctx ends first.
+func awaitRun(ctx context.Context, p *peer) bool {
+	defer context.AfterFunc(ctx, func() { _ = p.Close() })()
+	_, err := p.in.Peek(1)
+	return err == nil
 }
 
 // awaitStart introduces the agent, and answers pings until the run starts.

@@ -10,10 +10,11 @@
 // In both cases the agent sends its name and build, and then answers pings until the coordinator refuses the agent or
 // starts the run. The pings let the coordinator tell a duplicate from the replacement of a dead agent.
 //
-// The goroutine that calls Run owns the list of joined agents. Run also starts one goroutine that accepts connections,
-// and one for each handshake, ping and process. Run waits for all of them.
+// A Pool keeps its agents for many runs. The goroutine that calls Pool.Run owns the list of joined agents. The pool
+// also has one goroutine that accepts connections, one for each handshake, ping and process, and two for each agent
+// during a run. Pool.Close waits for all of them.
 //
 // On Kubernetes, Job renders the manifest, and Pack and Unpack carry the result directory through a pod's log.
 //
-// Read next: coordinator.go, then agent.go.
+// Read next: pool.go, lobby.go, then agent.go.
 package fleet

@@ -27,7 +27,7 @@ type message struct {
 	Name    string `json:"name,omitempty"`    // from the agent, in its first message
 	Build   string `json:"build,omitempty"`   // from the agent, in its first message
 	Refusal string `json:"refusal,omitempty"` // from the coordinator: why the agent must exit
-	Start   bool   `json:"start,omitempty"`   // from the coordinator: the connection now belongs to package loadgen
+	Start   bool   `json:"start,omitempty"`   // from the coordinator: the connection now carries runs; see channel
 }
 
 // stream is a TLS connection or a pair of pipes.

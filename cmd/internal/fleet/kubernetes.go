@@ -2,6 +2,8 @@ package fleet
 
 import (
 	"bytes"
+	"cmp"
+	"crypto/rand"
 	_ "embed" // for the template
 	"encoding/base64"
 	"errors"
@@ -33,19 +35,27 @@ const (
 	clientApplyBytesMax = 160 << 10
 )
 
-// Job describes a load on Kubernetes. Each file appears in the coordinator's pod under the path that it has here, so
-// neither the arguments nor the files that name other files need to be rewritten.
+// Job describes a command with agents on Kubernetes. Each file appears in the coordinator's pod under the path that it
+// has here, so neither the arguments nor the files that name other files need to be rewritten.
 type Job struct {
 	Name, Image string
+	Command     string // load, compare or maxrate
 	Agents      int
 	Timeout     time.Duration // see Coordinator.Timeout
-	Args        []string      // the flags of `dyno load` that describe the load
+	Args        []string      // the flags of the command that describe the load
 	Out         string        // the directory that the instructions fetch the result to
 	SecretFiles []string      // files and directories that the manifest only refers to
 	SecretEnv   []string      // environment variables that the manifest only refers to
 	// Files lists the files and directories that the manifest contains. Each key is a path in the pod, and its value is
 	// the path on this machine.
 	Files map[string]string
+	// Account is the coordinator's service account. Without an account, the coordinator has no rights in Kubernetes.
+	Account string
+	// MetricsPort, if set, is the port on which the coordinator serves its metrics.
+	MetricsPort int
+	// DeploysBrokers adds what the coordinator needs in order to run brokers in pods of their own. The agents then
+	// avoid the brokers' machines, unless ShareMachines is set.
+	DeploysBrokers, ShareMachines bool
 }
 
 // manifest is the input of the template.
@@ -53,6 +63,7 @@ type manifest struct {
 	Job
 	Port      int
 	WorkDir   string
+	Key       string // the agents' key, with DeploysBrokers
 	Steps     []string
 	Mounts    []mount
 	Data      map[string]string // the ConfigMap, in base64
@@ -82,6 +93,9 @@ func (j Job) Render() (yaml []byte, steps string, err error) {
 		return nil, "", errors.New("an argument is not UTF-8 text, which Kubernetes requires")
 	}
 	m := &manifest{Job: j, Port: Port, WorkDir: workDir, Data: map[string]string{}}
+	if j.DeploysBrokers {
+		m.Key, m.Account = rand.Text()+rand.Text(), cmp.Or(j.Account, j.Name)
+	}
 	if err := m.addInputs(); err != nil {
 		return nil, "", err
 	}
@@ -173,20 +187,28 @@ func (m *manifest) addFile(path, target string, secret bool) error {
 	return nil
 }
 
-func (m *manifest) instructions() []string {
+func (m *manifest) instructions() (lines []string) {
 	apply := "kubectl apply -f -"
 	if m.dataBytes > clientApplyBytesMax {
 		apply = "kubectl apply --server-side -f -"
 	}
-	return []string{
-		"1. Create the Secret, once, in bash or zsh:",
-		"     " + strings.Join(append([]string{"kubectl create secret generic", m.Name,
-			"--from-file=key=<(openssl rand -hex 32)"}, m.sources...), " "),
-		"2. Start the load by passing this manifest to:",
-		"     " + apply,
-		"3. Once the pods have started, fetch the result. This waits for the load, and exits with its exit code:",
-		fmt.Sprintf("     kubectl logs --follow job/%s | dyno unpack --out %s", m.Name, shellQuote(m.Out)),
-		"4. Remove the load and its result from the cluster. Do this before the next load with the same name:",
-		"     kubectl delete job,service,configmap --selector dyno-load=" + m.Name,
+	what, kinds := "load", "job,service,configmap"
+	if m.Command != "load" {
+		what = map[string]string{"compare": "comparison", "maxrate": "search"}[m.Command]
 	}
+	steps := [][2]string{{"Create the Secret, once, in bash or zsh:", strings.Join(append([]string{
+		"kubectl create secret generic", m.Name, "--from-file=key=<(openssl rand -hex 32)"}, m.sources...), " ")}}
+	if m.DeploysBrokers {
+		steps, kinds = nil, kinds+",secret,networkpolicy,serviceaccount,role,rolebinding"
+	}
+	steps = append(steps, [2]string{"Start the " + what + " by passing this manifest to:", apply},
+		[2]string{"Once the pods have started, fetch the result. This waits for the " + what +
+			", and exits with its exit code:",
+			fmt.Sprintf("kubectl logs --follow job/%s | dyno unpack --out %s", m.Name, shellQuote(m.Out))},
+		[2]string{fmt.Sprintf("Remove the %s and its result from the cluster. Do this before the next %[1]s with the "+
+			"same name:", what), "kubectl delete " + kinds + " --selector dyno-load=" + m.Name})
+	for i, step := range steps {
+		lines = append(lines, fmt.Sprintf("%d. %s", i+1, step[0]), "     "+step[1])
+	}
+	return lines
 }

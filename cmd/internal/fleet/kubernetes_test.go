@@ -21,7 +21,7 @@ import (
 )
 
 func testJob() Job {
-	return Job{Name: "no", Image: "dyno:1", Agents: 3, Timeout: time.Minute, Out: "out"}
+	return Job{Name: "no", Command: "load", Image: "dyno:1", Agents: 3, Timeout: time.Minute, Out: "out"}
 }
 
 // object holds the parts of a Kubernetes object that depend on the user's input.
@@ -217,4 +217,38 @@ func samePaths(paths ...string) map[string]string {
 		files[path] = path
 	}
 	return files
+}
+
+// The removal command must match every object of the manifest, and the rights must stay inside the namespace.
+func TestManifestThatDeploysBrokers(t *testing.T) {
+	j := testJob()
+	j.Command, j.DeploysBrokers = "compare", true
+	text, steps, err := j.Render()
+	if err != nil {
+		t.Fatal(err)
+	}
+	removal := strings.Fields(steps[strings.LastIndex(steps, "kubectl delete"):])
+	for doc := range bytes.SplitSeq(text, []byte("\n---\n")) {
+		var o struct {
+			Kind     string
+			Metadata struct{ Labels map[string]string }
+		}
+		if err := yaml.Unmarshal(doc, &o); err != nil || strings.HasPrefix(o.Kind, "Cluster") ||
+			!slices.Contains(strings.Split(removal[2], ","), strings.ToLower(o.Kind)) ||
+			"dyno-load="+o.Metadata.Labels["dyno-load"] != removal[4] {
+			t.Errorf("%v: %q would miss:\n%s", err, removal, doc)
+		}
+	}
+	for _, want := range []string{"suspend: true", "podAntiAffinity", `serviceAccountName: "no"`,
+		"--results=/scratch/", `ingress: [{from: [{podSelector: {matchLabels: {dyno-load: "no"}}}]}]`} {
+		if !bytes.Contains(text, []byte(want)) {
+			t.Errorf("the manifest lacks %q", want)
+		}
+	}
+	j.ShareMachines = true
+	again, _, _ := j.Render()
+	key := func(text []byte) string { return strings.Fields(strings.Split(string(text), "stringData:")[1])[1] }
+	if bytes.Contains(again, []byte("podAntiAffinity")) || key(text) == key(again) || len(key(text)) < keyLengthMin {
+		t.Errorf("want a new key, and no anti-affinity:\n%s", again)
+	}
 }

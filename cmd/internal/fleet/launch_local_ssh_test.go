@@ -32,9 +32,10 @@ func TestSSHHosts(t *testing.T) {
 func shell(name, script string) Command { return Command{name, []string{"sh", "-c", script}} }
 
 func coordinate(ctx context.Context, said lines, commands ...Command) error {
-	c := Coordinator{Agents: len(commands), Commands: commands, Build: build, Timeout: time.Hour,
-		Log: log.New(said, "", 0)}
-	_, err := c.Run(ctx, loadgen.Config{})
+	pool := NewPool(Coordinator{Agents: len(commands), Commands: commands, Build: build, Timeout: time.Hour,
+		Log: log.New(said, "", 0)})
+	defer pool.Close()
+	_, err := pool.Run(ctx, loadgen.Config{})
 	return err
 }
 

@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"dyno/internal/sleep"
-	"dyno/loadgen"
 )
 
 const (
@@ -54,45 +53,8 @@ func newLobby(c *Coordinator) *lobby {
 		closed: make(chan struct{})}
 }
 
-// Run waits for the agents, and then runs the load on them as loadgen.Run does. When Run returns, it has closed all
-// connections, and the processes that it started have exited.
-func (c *Coordinator) Run(ctx context.Context, load loadgen.Config) (r *loadgen.Result, err error) {
-	// The agents must outlive ctx, because an interrupted run still collects their measurements.
-	life, stop := context.WithCancel(context.WithoutCancel(ctx))
-	defer stop()
-	l := newLobby(c)
-	if len(c.Commands) == 0 {
-		listener, err := net.Listen("tcp", c.Listen) // enables TCP keep-alive
-		if err != nil {
-			return nil, fmt.Errorf("failed to listen for agents: %w", err)
-		}
-		c.Log.Printf("waiting up to %v for %d agents at %s", c.Timeout, c.Agents, listener.Addr())
-		l.wg.Go(func() { l.accept(life, listener) })
-	}
-	output := make([]tail, len(c.Commands))
-	for i, command := range c.Commands {
-		l.wg.Go(func() { l.exits <- l.runCommand(life, command, &output[i]) })
-	}
-	if load.Agents, err = l.gather(ctx); err == nil {
-		r, err = loadgen.Run(ctx, load)
-	}
-	stop()
-	l.wg.Wait()
-	for i, command := range c.Commands {
-		if text := output[i].String(); text != "" && wasLost(r, command.Name) {
-			c.Log.Printf("last output of agent %s: %s", command.Name, text)
-		}
-	}
-	return r, err
-}
-
-func wasLost(r *loadgen.Result, name string) bool {
-	return r != nil && r.Detail.Fleet != nil && slices.ContainsFunc(r.Detail.Fleet.Agents,
-		func(a loadgen.AgentResult) bool { return a.Name == name && a.Failure != "" })
-}
-
 // gather returns the agents, sorted by name, once all have joined. After an error it tells the agents to exit.
-func (l *lobby) gather(ctx context.Context) (agents []loadgen.Agent, err error) {
+func (l *lobby) gather(ctx context.Context) ([]*peer, error) {
 	defer close(l.closed)
 	if l.reason = l.wait(ctx); l.reason != nil {
 		for _, p := range l.joined {
@@ -103,9 +65,8 @@ func (l *lobby) gather(ctx context.Context) (agents []loadgen.Agent, err error) 
 	l.reason = fmt.Errorf("the run has already begun with all of its %d agents", l.Agents)
 	for _, p := range l.joined {
 		_ = p.send(message{Start: true}, 0) // loadgen.Run reports a broken connection
-		agents = append(agents, loadgen.Agent{Name: p.name, Conn: p})
 	}
-	return agents, nil
+	return l.joined, nil
 }
 
 func (l *lobby) wait(ctx context.Context) error {

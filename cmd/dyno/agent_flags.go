@@ -21,14 +21,15 @@ const agentExamples = `
   dyno load --brokers a:9092 --topic t --rate 500000 --agents-ssh lab-1,lab-2
   dyno load --brokers a:9092 --topic t --rate 500000 --agents 3 --kubernetes | kubectl apply -f -`
 
-// agentFlags holds the flags of `dyno load` that spread the load over several machines.
+// agentFlags holds the flags of `dyno load`, `dyno compare` and `dyno maxrate` that spread the load over several
+// machines.
 type agentFlags struct {
 	count                   int
 	listen, key, program    string
 	timeout                 time.Duration
 	hosts                   []string
 	local, kubernetes, pack bool
-	name, image             string
+	name, image, account    string
 }
 
 // add registers the flags with cmd, and wraps cmd.RunE, which must already be set.
@@ -45,10 +46,12 @@ func (fl *agentFlags) add(cmd *cobra.Command) {
 	f.BoolVar(&fl.kubernetes, "kubernetes", false,
 		"send no load, but print a manifest that runs the load on --agents pods; pass it to kubectl apply -f -")
 	f.StringVar(&fl.image, "kubernetes-image", "dyno", "with --kubernetes: container image that contains dyno")
-	f.StringVar(&fl.name, "kubernetes-name", "dyno-load", "with --kubernetes: name of the Job, Service and Secret")
-	f.BoolVar(&fl.pack, "pack", false, "print the --out directory after the run, for dyno unpack")
+	f.StringVar(&fl.name, "kubernetes-name", "dyno-"+cmd.Name(),
+		"with --kubernetes: name of the Job, Service and Secret")
+	f.StringVar(&fl.account, "kubernetes-account", "",
+		"with --kubernetes: service account of the coordinator, for kubectl in commands or for a pull secret")
+	f.BoolVar(&fl.pack, "pack", false, "print the result directory after the run, for dyno unpack")
 	f.Lookup("pack").Hidden = true
-	cmd.Example += agentExamples
 	run := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		err := fl.check(cmd)
@@ -71,7 +74,7 @@ func (fl *agentFlags) check(cmd *cobra.Command) error {
 		}
 	}
 	for _, pair := range [][2]string{{"agents-listen", "agents-key"}, {"agents-dyno", "agents-ssh"},
-		{"kubernetes-image", "kubernetes"}, {"kubernetes-name", "kubernetes"}} {
+		{"kubernetes-image", "kubernetes"}, {"kubernetes-name", "kubernetes"}, {"kubernetes-account", "kubernetes"}} {
 		if given(pair[0]) && !given(pair[1]) {
 			return usageError("--%s has no effect without --%s", pair[0], pair[1])
 		}
@@ -82,7 +85,7 @@ func (fl *agentFlags) check(cmd *cobra.Command) error {
 	switch {
 	case ways == 0 && !given("agents") && !given("agents-timeout"):
 		return nil
-	case cmd.Flag("read").Value.String() == "true":
+	case flagValue(cmd, "read") == "true":
 		return usageError("--read runs in one process: omit --agents and the flags that start agents")
 	case ways != 1:
 		return usageError("agents need one of --agents-key, --agents-local, --agents-ssh and --kubernetes")
@@ -102,32 +105,50 @@ func (fl *agentFlags) validate(cfg loadgen.Config) error {
 	return cfg.Validate()
 }
 
+// flagValue returns the value of a flag, or "" if the command has no such flag.
+func flagValue(cmd *cobra.Command, name string) string {
+	if f := cmd.Flag(name); f != nil {
+		return f.Value.String()
+	}
+	return ""
+}
+
 // generator returns the function that runs the load.
 func (fl *agentFlags) generator(cmd *cobra.Command) generator {
 	if fl.count == 0 {
 		return loadgen.Run
 	}
-	return func(ctx context.Context, cfg loadgen.Config) (_ *loadgen.Result, err error) {
+	return func(ctx context.Context, cfg loadgen.Config) (*loadgen.Result, error) {
 		if _, err := loadgen.LoginOpts(ctx, cfg.TLS, cfg.SASL); err != nil {
 			return nil, err
 		}
-		c := fleet.Coordinator{Agents: fl.count, Listen: fl.listen, Build: buildID(), Timeout: fl.timeout,
-			Log: log.New(cmd.ErrOrStderr(), "", 0)}
-		flag, self := "agents-key", ""
-		switch {
-		case fl.local:
-			flag = "agents-local"
-			self, err = os.Executable()
-			c.Commands = fleet.Local(self, fl.count)
-		case len(fl.hosts) > 0:
-			flag = "agents-ssh"
-			c.Commands, err = fleet.SSH(fl.program, fl.hosts)
-		default:
-			c.Key, err = fleet.ReadKey(fl.key)
-		}
+		pool, err := fl.pool(cmd)
 		if err != nil {
-			return nil, fmt.Errorf("%w: --%s: %w", loadgen.ErrUsage, flag, err)
+			return nil, err
 		}
-		return c.Run(ctx, cfg)
+		defer pool.Close()
+		return pool.Run(ctx, cfg)
 	}
+}
+
+// pool returns the agents that the flags describe. The caller must close the pool. Error: loadgen.ErrUsage.
+func (fl *agentFlags) pool(cmd *cobra.Command) (_ *fleet.Pool, err error) {
+	c := fleet.Coordinator{Agents: fl.count, Listen: fl.listen, Build: buildID(), Timeout: fl.timeout,
+		Log: log.New(cmd.ErrOrStderr(), "", 0)}
+	flag, self := "agents-key", ""
+	switch {
+	case fl.local:
+		flag = "agents-local"
+		self, err = os.Executable()
+		c.Commands = fleet.Local(self, fl.count)
+	case len(fl.hosts) > 0:
+		flag = "agents-ssh"
+		c.Commands, err = fleet.SSH(fl.program, fl.hosts)
+	default:
+		c.Key, err = fleet.ReadKey(fl.key)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%w: --%s: %w", loadgen.ErrUsage, flag, err)
+	}
+	return fleet.NewPool(c), nil
 }

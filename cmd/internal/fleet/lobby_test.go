@@ -16,8 +16,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"dyno/loadgen"
-
 	"go.uber.org/goleak"
 )
 
@@ -89,7 +87,7 @@ type testLobby struct {
 	*lobby
 	log       lines
 	addr      string
-	agents    []loadgen.Agent // valid after gathered has returned
+	agents    []*peer // valid after gathered has returned
 	gathered  func() error
 	interrupt context.CancelFunc
 }
@@ -111,7 +109,7 @@ func startLobby(t *testing.T, agents int, listener net.Listener) *testLobby {
 	t.Cleanup(func() {
 		_ = l.gathered()
 		for _, a := range l.agents {
-			_ = a.Conn.Close()
+			_ = a.Close()
 		}
 		l.wg.Wait()
 	})
@@ -153,8 +151,8 @@ func (l *testLobby) wantStarted(t *testing.T, names ...string) {
 		t.Fatalf("gathered %d agents: %v", len(l.agents), err)
 	}
 	for i, a := range l.agents {
-		if got, err := io.ReadAll(a.Conn); a.Name != names[i] || string(got) != a.Name {
-			t.Errorf("agent %d is %s and sent %q (%v), want %s", i, a.Name, got, err, names[i])
+		if got, err := io.ReadAll(a); a.name != names[i] || string(got) != a.name {
+			t.Errorf("agent %d is %s and sent %q (%v), want %s", i, a.name, got, err, names[i])
 		}
 	}
 }
