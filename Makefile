@@ -122,6 +122,10 @@ test-monitoring: build ## test the alerts and the dashboard against a real clust
 test-kubernetes: build ## follow docs/kubernetes.md with IMAGE on the cluster of kubectl; SMALL=1 fits one machine, SECURE=1 adds TLS and ACLs, DEPLOYMENTS=n only deploys
 	IMAGE='$(IMAGE)' SMALL='$(SMALL)' SECURE='$(SECURE)' DEPLOYMENTS='$(DEPLOYMENTS)' packaging/kubernetes/test.sh
 
+.PHONY: compare-images
+compare-images: build ## compare the images of BASE and HEAD on the cluster of kubectl; REGISTRY=example.com/dyno, ARGS="--rate 50k --agents 3"
+	GO='$(GO)' BASE='$(BASE)' HEAD='$(HEAD)' REGISTRY='$(REGISTRY)' packaging/kubernetes/compare.sh $(ARGS)
+
 .PHONY: clients
 clients: build ## run Kafka clients and their own test suites; ARGS="java sarama-tests" selects clients
 	$(GO) run ./check/clients $(DYNO) bin/clients $(ARGS)
