@@ -25,6 +25,7 @@
 // Other topics:
 //
 //	comparing running clusters     internal/compare/clusters.go; topics and settings are in internal/anybroker
+//	comparing images               internal/compare/images.go; their pods are in internal/kube
 //	commits of another broker      internal/compare/other_broker_commits.go; dyno.yaml is read in internal/anybroker
 //	exact counters                 counters/replay; their verdict is in gate/verdict_counters.go
 //	simulated latency and work     internal/simtime

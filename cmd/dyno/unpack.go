@@ -2,6 +2,7 @@ package main
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"os/signal"
@@ -33,10 +34,16 @@ result directory that it contains. The exit code is that of the command, or 69 i
 			}
 			signal.Reset(shutdownSignals()...) // the context cannot interrupt a read of standard input
 			code, err := fleet.Unpack(cmd.InOrStdin(), cmd.OutOrStdout(), result.out)
-			if err == nil && code != 0 {
-				return exitcode.Errorf(code, "the command exited with code %d; its result is in %s", code, result.out)
+			if err != nil {
+				return exitcode.Wrap(exitcode.Unavailable, err)
 			}
-			return exitcode.Wrap(exitcode.Unavailable, err)
+			if files, _ := os.ReadDir(result.out); len(files) > 0 { // the log names the directory in the pod
+				fmt.Fprintln(cmd.ErrOrStderr(), "saved the result in", result.out)
+			}
+			if code != 0 {
+				return exitcode.Errorf(code, "the command exited with code %d", code)
+			}
+			return nil
 		},
 	}
 	cmd.Flags().StringVar(&result.out, "out", "", "directory for the result")

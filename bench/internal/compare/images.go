@@ -238,8 +238,8 @@ func (m *imageRuns) confirm(ctx context.Context) error {
 	return nil
 }
 
-// close deletes the brokers' pods. After an interruption, Kubernetes removes them together with the coordinator's pod,
-// so a failure is only a warning.
+// close deletes the brokers' pods. The removal command may already have taken the right to do so, but Kubernetes then
+// removes the pods together with the coordinator's pod.
 func (m *imageRuns) close(ctx context.Context) error {
 	if m.disconnect(); m.pods == nil {
 		return nil
@@ -247,7 +247,7 @@ func (m *imageRuns) close(ctx context.Context) error {
 	defer m.pods.Close()
 	limited, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
 	defer cancel()
-	if err := m.pods.Stop(limited); err != nil {
+	if err := m.pods.Stop(limited); err != nil && ctx.Err() == nil {
 		m.lab.Warn(err.Error())
 	}
 	return nil

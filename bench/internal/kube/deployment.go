@@ -288,8 +288,8 @@ func (d *Deployment) await(ctx context.Context, role string,
 
 func (d *Deployment) explain(w waiting) string {
 	if strings.Contains(w.obstacle, "has no machine") && !d.cfg.ShareMachines {
-		return fmt.Sprintf("%s; the comparison needs %d machines for the brokers and another machine for the agents, "+
-			"or --share-machines for a trial", w.obstacle, d.cfg.Nodes)
+		return fmt.Sprintf("%s; the comparison needs %d machines, one for each node and one for the agents, "+
+			"or --share-machines for a trial", w.obstacle, d.cfg.Nodes+1)
 	}
 	return cmp.Or(w.obstacle, w.state)
 }

@@ -167,7 +167,7 @@ func TestStartFails(t *testing.T) {
 			status: state(`{"waiting": {"reason": "InvalidImageName"}}`)},
 		"broker 2 of B (new) cannot start (ErrImagePull: not found)": {after: timeout,
 			status: state(`{"waiting": {"reason": "ErrImagePull", "message": "not found"}}`)},
-		"has no machine (0/2 nodes); the comparison needs 3 machines": {after: timeout,
+		"has no machine (0/2 nodes); the comparison needs 4 machines": {after: timeout,
 			status: `{"conditions": [{"type": "PodScheduled", "status": "False", "message": "0/2 nodes"}]}`},
 		"broker 2 of B (new) was ended by its machine (Evicted: low on disk)": {
 			status: `{"phase": "Failed", "reason": "Evicted", "message": "low on disk"}`},
