@@ -16,7 +16,7 @@ import (
 // The offsets of all partitions in the period are laid end to end, and divided into strata of equal length. A probe
 // reads a run of consecutive offsets at a random place in one stratum. The length of the run is fixed before the probe
 // starts, because a probe that stopped after a number of bytes would prefer small records. The run lies wholly in the
-// stratum, so a record within one run's length of an edge is less likely to be read than the others, whatever its size.
+// stratum, so a record within one run's length of an edge is read less often than inner records, whatever its size.
 // The strata are visited in an order in which every prefix is spread evenly, so the sample spans the period even if the
 // budget or an interruption ends it early.
 const (

@@ -154,7 +154,7 @@ func (l *timeline) end(ctx context.Context, found position, horizon int64) int64
 var errNoStart = errors.New("the start of the period is unknown")
 
 // start returns the first record that was written since the given time, to within 0.5 % of the records that follow.
-// ListOffsets has found the given record. If old records in order follow that one, start skips them. Old records that
+// ListOffsets has found the given record. If old records in order follow it, start skips them. Old records that
 // are interleaved with those of the period remain in it. If start fails with errNoStart, the result is too late.
 func (l *timeline) start(ctx context.Context, found position, since int64) (position, error) {
 	if l.marker(ctx, found.offset) {
