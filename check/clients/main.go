@@ -10,11 +10,18 @@
 // both all at once and one at a time. Each client is a small program with a common interface (type client), so the
 // expectations for all clients are written only once (type session).
 //
-// There are five kinds of checks (type check). They run each client with default settings (quickstart.go), run the
-// clients' own test suites (suite.go), make every call of two admin clients (admin.go), let consumers commit during
-// node restarts and protocol changes (commits.go), or run Kafka's tools and all clients against a secure cluster
-// (security.go). The file skipped.txt names each test and each admin call that does not run, with the reason. A NAME of
-// the form SUITE/TEST[,TEST...] runs single tests.
+// The clients are java, confluent-kafka, franz-go, kafka-python and kcat. The checks (type check) are:
+//
+//   - quick-start runs these clients, sarama and kafka-go on three nodes with default settings (quickstart.go).
+//   - franz-go-tests, sarama-tests, kafka-go-tests and kafka-go-0.4.47-tests run the clients' own suites (suite.go).
+//   - java-admin and confluent-kafka-admin make every admin call that dyno supports (admin.go).
+//   - rolling-commits lets Java and librdkafka consumers commit during a rolling restart, with both group protocols.
+//     migration switches a running group to the consumer protocol and back (commits.go).
+//   - security runs Kafka's tools and the clients against a secure cluster. It covers PLAIN, SCRAM, certificates, wrong
+//     passwords, forbidden topics, the renewal of sessions, and a quota (security.go).
+//
+// The file skipped.txt names each test and each admin call that does not run, with the reason. A NAME of the form
+// SUITE/TEST[,TEST...] runs single tests.
 //
 // The check word-count runs only if it is named. It kills nodes and the instances of an exactly-once Kafka Streams
 // application for ten minutes, and then compares the counts (wordcount.go). The NAME word-count/90s sets the duration.

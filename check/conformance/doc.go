@@ -12,6 +12,10 @@
 // Each scenario runs once, and one wrong answer fails the suite. A scenario must therefore not race with background
 // work.
 //
+// The suite does not compare error messages, throttle times, the order of lists, the values of leader epochs, the
+// placement of replicas, or which partitions an assignor gives to which member. It compares records by their checksum.
+// It ignores most fields of an error response apart from the code, unless the error reports a missing permission.
+//
 // # Scripts
 //
 //	== a topic is created once | each CreateTopics

@@ -22,8 +22,8 @@
 // A backup holds the batches that a consumer with read_committed sees, so its offsets may have gaps. Placeholders keep
 // the offsets and timestamps of markers and aborted records (see partition.Placeholder). A manifest has format 3 if an
 // object has placeholders, format 2 if there are only gaps, and otherwise format 1. A restore widens the batch after
-// each gap, because a partition's batches must be consecutive. backuppartition.go has the rules that keep a backup
-// correct while compaction runs.
+// each gap, because a partition's batches must be consecutive, and fills a gap of more than two billion offsets with
+// empty batches. backuppartition.go has the rules that keep a backup correct while compaction runs.
 //
 // # Goroutines
 //

@@ -1,5 +1,5 @@
 // Package stages splits the time that sampled Produce requests spend in the broker into consecutive stages.
-// docs/runbook.md defines the stages and the metrics.
+// docs/metrics.md defines the stages and the metrics.
 //
 // A connection asks its Sampler about each request. A sampled request carries a Trace from the server's Recorder, and
 // the goroutines along the request's path mark the end of each stage in the Trace. The package reads no clock, starts

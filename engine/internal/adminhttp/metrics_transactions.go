@@ -31,10 +31,10 @@ func (c *collector) collectTransactions(ch chan<- prometheus.Metric) {
 	}
 
 	s := c.Cleaner.Stats()
-	count(ch, "dyno_compaction_passes_total", "Completed passes of log compaction.", s.Passes)
+	count(ch, "dyno_compaction_passes_total", "Completed rounds of log compaction.", s.Passes)
 	count(ch, "dyno_compaction_steps_total", "Committed steps of log compaction.", s.Steps)
 	count(ch, "dyno_erasures_total", "Completed erasures of deleted records.", c.Eraser.Erasures())
-	count(ch, "dyno_compaction_failures_total", "Passes of log compaction that have failed.", s.Failures)
+	count(ch, "dyno_compaction_failures_total", "Rounds of log compaction that have failed.", s.Failures)
 	count(ch, "dyno_compaction_read_bytes_total", "Bytes that log compaction has read.", s.ReadBytes)
 	count(ch, "dyno_compaction_appended_bytes_total", "Bytes that log compaction has appended.", s.AppendedBytes)
 	count(ch, "dyno_compaction_freed_bytes_total", "Bytes of batches that log compaction has deleted.", s.FreedBytes)

@@ -9,6 +9,9 @@
 //	an index, or a missing file        the files are rebuilt (rebuild.go)              runs, unless it is starting
 //	the metadata's log or snapshot     entries or a snapshot are fetched (metadata.go) runs, unless it is starting
 //
+// The scrub reads the WAL and unsorted segments in the order of their files. A pass that resumes after a restart reads
+// the WAL replica by replica.
+//
 // An obsolete entry of which no good copy exists is removed from the log instead (obsolete.go).
 //
 // A copy comes from any node that has a replica, whether that replica leads, follows or is closed (servecopies.go,
