@@ -14,12 +14,13 @@ import (
 )
 
 // These tests check that the pages, headings, files, results, experiments and counters that the docs name exist, and
-// that the README and the guides stay short.
+// that the README, the manual and the table of results stay short.
 
 const (
-	index          = "docs/README.md"
-	readmeBytesMax = 6_000
-	guidesBytesMax = 150_000
+	index           = "docs/README.md"
+	readmeBytesMax  = 6_000
+	guidesBytesMax  = 150_000
+	resultsBytesMax = 8_000
 )
 
 // pages returns the Markdown files of the manual.
@@ -29,7 +30,7 @@ func pages(t *testing.T) []string {
 	if err != nil || len(list) == 0 {
 		t.Fatalf("no pages in docs: %v", err)
 	}
-	return append(list, "README.md", "ARCHITECTURE.md", "CONTRIBUTING.md", "results/README.md")
+	return append(list, "README.md", "ARCHITECTURE.md", "CONTRIBUTING.md", "results/README.md", "results/TRIALS.md")
 }
 
 func read(t *testing.T, name string) string {
@@ -128,11 +129,14 @@ func TestDocsAnchorsExist(t *testing.T) {
 	}
 }
 
-// The README and the guides stay within their limits. A guide is any page that the index does not list as a reference.
+// The README, the table of results and the manual stay within their limits. A guide is any page that the index
+// does not list as a reference.
 func TestDocsAreShort(t *testing.T) {
 	atRoot(t)
-	if size := len(read(t, "README.md")); size > readmeBytesMax {
-		t.Errorf("README.md has %d bytes, want at most %d", size, readmeBytesMax)
+	for page, limit := range map[string]int{"README.md": readmeBytesMax, "results/README.md": resultsBytesMax} {
+		if size := len(read(t, page)); size > limit {
+			t.Errorf("%s has %d bytes, want at most %d", page, size, limit)
+		}
 	}
 	_, reference, ok := strings.Cut(read(t, index), "\n## Reference\n")
 	if !ok {

@@ -383,7 +383,8 @@ func TestMinimumLagAndRetention(t *testing.T) {
 	}
 }
 
-// BenchmarkClean measures the first pass over a partition in which each key occurs twice.
+// BenchmarkClean measures the first pass over a partition in which each key occurs twice. A pass over 10 million keys
+// should take at most 12 times as long as a pass over 1 million keys.
 func BenchmarkClean(b *testing.B) {
 	for _, keys := range []int{1_000_000, 10_000_000} {
 		b.Run(fmt.Sprint(keys), func(b *testing.B) {

@@ -4,6 +4,10 @@
 // A connection asks its Sampler about each request. A sampled request carries a Trace from the server's Recorder, and
 // the goroutines along the request's path mark the end of each stage in the Trace. The package reads no clock, starts
 // no goroutine and draws no random number, so it does not affect a seeded simulation.
+//
+// An unsampled request reads no additional clock and allocates nothing more. A sampled request reads the clock at most
+// twice more for each batch, and reuses the memory of an earlier sample. The package's benchmark measures the average
+// cost per request.
 package stages
 
 import (

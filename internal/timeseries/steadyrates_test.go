@@ -174,8 +174,8 @@ func ramp(last float64) effect {
 // burst doubles the first 8 s.
 func burst(_ *rand.Rand, xs []float64) { scale(xs[:8], 2) }
 
-// TestLongErrorRates measures false alarms on level series and misses on planted changes. With -v it prints the table
-// of docs/methods.md. The bounds are in percent, for series of 30 s, 120 s and 600 s.
+// TestLongErrorRates measures false alarms on level series and misses on planted changes. With -v it prints the rates
+// that docs/methods.md quotes. The bounds are in percent, for series of 30 s, 120 s and 600 s.
 func TestLongErrorRates(t *testing.T) {
 	if os.Getenv("DYNO_LONG") == "" {
 		t.Skip("uses many seconds of CPU time; make test-slow runs it")

@@ -9,8 +9,19 @@
 //
 // # Workloads
 //
-// A mixed workload runs on a three-node cluster and on a single node (workload.go). Two more workloads keep one node in
-// the steady state, with the offloader and retention running (steady.go). Each node runs the real broker code:
+// A counter is named workload/phase/metric. The phase "whole" stands for an entire workload, and "soak" for a run of a
+// million small records.
+//
+//   - "three" and "one" send batches of mixed sizes to 9 partitions, on three nodes and on a single node (workload.go).
+//     Their phases are produce, fetch, move (the offloader empties the WAL) and fetch-moved.
+//   - "large" and "small" keep one node in the steady state (steady.go), with cycles of the phases produce, reclaim
+//     (the offloader), fetch and retention. "large" sends batches of 16 KiB to 2 partitions, which stay in shared
+//     segments. "small" sends batches of 1 KiB to 128 partitions, which the offloader copies. The write amplification
+//     is the sum of disk-bytes over all phases, divided by the record size of 1,024 bytes.
+//   - "everyday" sends bursts that exceed the cache of the newest entries to one of 24 partitions on three nodes. Its
+//     phases are grow, second-consumer and session (a fetch session follows the partition). Most counts should be 0.
+//
+// Each node runs the real broker code:
 //
 //	encoded requests → kafka.Server (decode, checks, encode) → hosting.Replica.Append
 //	→ multiraft worker → replica → wal.Log → apply → encoded responses

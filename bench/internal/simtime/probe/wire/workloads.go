@@ -13,7 +13,15 @@ var Scenarios = []string{
 	"bulk", "wide", "limited-disk",
 }
 
-// Growths lists the workloads that measure at two sizes, of which the second is GrowthFactor times the first.
+// Growths lists the workloads that measure at two sizes, of which the second is GrowthFactor times the first. Each is
+// named after the items that it adds, and the probe's growth.go has the sizes. A workload measures idling, 33 calls and
+// the related APIs. Some calls concern all partitions at once. If the items are stored, a node then restarts, serves
+// the backlog, crashes, and catches up with an empty disk. more-requests reveals a leak of a few objects per request.
+//
+// For idling, a statistic such as heap-growth is the difference between the sizes. If the items are stored, the heap is
+// judged only after the events, as end.heap. For a call, a growth counts only the additional work that a function needs
+// in every round. Beyond the base's growth, a call may need less than one statement for each added item, and 7.5 % of
+// its constant work.
 var Growths = []string{
 	"more-partitions", "more-topics", "more-connections", "more-consumers", "more-members", "more-classic-members",
 	"more-groups", "more-producers", "more-transactions", "more-acls", "more-bytes", "more-batches", "more-keys",
@@ -21,6 +29,13 @@ var Growths = []string{
 }
 
 // Situations lists the workloads for procedures, faults and settings that are too rare to be values of Dimensions.
+// Some names need an explanation:
+//
+//   - long-pipes has fast links and slow syncs.
+//   - background runs a producer beside a move, a compaction and a deletion.
+//   - group-changes covers static members, a change of the protocol, timeouts, and the partitions that a join moves.
+//   - topic-configs also sends tiny and huge records, and headers.
+//   - uncommon-clients covers old versions, exactly-once processing and a long transaction.
 var Situations = []string{
 	"replace-node", "lost-disk", "lost-majority", "damaged-files", "frozen-leader", "full-disk", "overload",
 	"throttled", "background", "distant-sites", "grpc", "topic-configs", "client-configs", "group-changes", "backup",
@@ -28,7 +43,8 @@ var Situations = []string{
 	"long-pipes", "small-backlog", "shared-cache",
 }
 
-// Disturbances lists the workloads that time light clients beside a procedure, a fault or a heavy load.
+// Disturbances lists the workloads that time light clients beside a procedure, a fault or a heavy load. The clients
+// produce, consume, commit offsets and transactions, list offsets and change the metadata. Elections are counted too.
 var Disturbances = []string{
 	"beside-topics", "beside-restart", "beside-new-node", "beside-elections", "beside-crashes", "beside-hiccups",
 	"beside-isolation", "beside-slow-disk", "beside-full-disk", "beside-streams", "beside-commits",
@@ -60,7 +76,9 @@ const (
 	Racks, LimitedDisk          Value = "racks", "limited-disk"
 )
 
-// Dimensions is the table from which Mixes is generated. It is sorted by the number of values.
+// Dimensions is the table from which Mixes is generated. It is sorted by the number of values. ACLs includes TLS and
+// SASL, and ClusterAPIs includes the status pages. A consumer without a group has no fetch session either. With Racks,
+// the consumer reads from the follower in its rack. A LimitedDisk has 8 MB/s.
 var Dimensions = [][]Value{
 	{Idle, Restart, Crash, Move, CatchUp, Repair},
 	{"uncompressed", Gzip, Snappy, LZ4, Zstd},
@@ -73,7 +91,9 @@ var Dimensions = [][]Value{
 	{"fast-disk", LimitedDisk},
 }
 
-// Mix is a generated workload. It has one value of each dimension.
+// Mix is a generated workload. It has one value of each dimension. It runs three producers and a consumer, waits for
+// the cleanup, reads the topic again, calls its APIs, and undergoes its event. An API is called four times, and the
+// fastest and the cheapest call count.
 type Mix []Value
 
 // Name joins the first two values, which differ between any two mixes.
