@@ -20,6 +20,7 @@ const (
 	index           = "docs/README.md"
 	readmeBytesMax  = 6_000
 	guidesBytesMax  = 150_000
+	manualBytesMax  = 319_000
 	resultsBytesMax = 8_000
 )
 
@@ -142,14 +143,22 @@ func TestDocsAreShort(t *testing.T) {
 	if !ok {
 		t.Fatalf("%s has no section Reference", index)
 	}
-	total := 0
+	manual, guides := 0, 0
 	for _, page := range pages(t) {
-		if path.Dir(page) == "docs" && page != index && !strings.Contains(reference, "("+path.Base(page)+")") {
-			total += len(read(t, page))
+		if path.Dir(page) != "docs" {
+			continue
+		}
+		size := len(read(t, page))
+		manual += size
+		if page != index && !strings.Contains(reference, "("+path.Base(page)+")") {
+			guides += size
 		}
 	}
-	if total > guidesBytesMax {
-		t.Errorf("the guides have %d bytes, want at most %d", total, guidesBytesMax)
+	if guides > guidesBytesMax {
+		t.Errorf("the guides have %d bytes, want at most %d", guides, guidesBytesMax)
+	}
+	if manual > manualBytesMax {
+		t.Errorf("the pages in docs have %d bytes, want at most %d", manual, manualBytesMax)
 	}
 }
 
