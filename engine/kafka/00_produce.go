@@ -2,7 +2,6 @@ package kafka
 
 import (
 	"encoding/binary"
-	"fmt"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -10,7 +9,6 @@ import (
 	"dyno/engine/ids"
 	"dyno/engine/partition"
 	"dyno/engine/replica"
-	"dyno/internal/access"
 	"dyno/internal/mutant"
 	"dyno/internal/stages"
 )
@@ -39,12 +37,8 @@ import (
 //     message.timestamp.type. Doing this work on the log's goroutines would delay other clients.
 //   - If another node leads the partition, the error is NOT_LEADER_OR_FOLLOWER. From version 10 the response includes
 //     the leader and its address (KIP-951).
-//   - A topic that is being restored accepts only batches from dyno restore (see partition.ParseRestored). Other
-//     batches get KAFKA_STORAGE_ERROR, which clients retry.
-//   - The first batch of a transaction in a partition is verified with the coordinator (KIP-890); see
-//     verifyTransaction. A transactional batch needs the request's transactional id and the right to write to it.
-//   - Once a batch from an idempotent producer is rejected for any reason, the producer's later batches are rejected
-//     too, until the producer resends the first rejected batch (Partition.Refused).
+//   - produce_transactions.go, produce_restore.go and produce_refused.go have the rules for transactional batches, for
+//     a topic that is being restored, and for the batches that follow a rejected batch.
 //
 // Differs from Kafka:
 //   - acks=1 is acknowledged when the batch is durable on the leader, not when it is in the page cache.
@@ -70,8 +64,8 @@ import (
 //	log:     Appended; the last call wakes the writer if it waits for this request
 //	writer:  encode the response into the chunk, writev
 //
-// Batches are read from the socket into the connection's read buffer (a slab), and the log's pwritev writes those same
-// bytes. read_buffer.go describes the only user-space copy that can occur.
+// Batches are read from the socket into the connection's read buffer (a slab). They are passed on by reference, and
+// the WAL's flusher copies them into its frame. read_buffer.go describes when the reader needs another copy.
 
 // produce is a Produce request that the server has read from the socket and not yet answered.
 type produce struct {
@@ -196,7 +190,7 @@ func (c *conn) produce(h header, body []byte, bytes int) (p *produce, ok bool) {
 	}
 	p = &produce{header: h, c: c, acks: in.acks, bytes: int64(bytes)}
 	if in.acks != 0 && c.rd.sampler.Next() {
-		p.trace = c.srv.stages.Begin(c.srv.start.Add(c.rd.at))
+		p.beginTrace()
 	}
 	p.parts = p.one[:]
 	if in.parts != 1 {
@@ -219,10 +213,7 @@ func (c *conn) produce(h header, body []byte, bytes int) (p *produce, ok bool) {
 	p.pending.Store(1)
 	grant := c.grant(keyProduce)
 	if in.txn != nil {
-		id := string(in.txn)
-		if p.txn = grant.allows(access.TransactionalID, id); p.txn && c.srv.noTransactions() == nil {
-			p.verifyTransaction(id, new(grant))
-		}
+		p.admitTransaction(string(in.txn), &grant)
 	}
 	var denied error
 	for i := range p.parts {
@@ -246,14 +237,6 @@ func (p *produce) append(d *producePart, denied error) {
 		d.refused(d.reason)
 		d.Data = nil
 		d.answered.Store(true)
-	}
-}
-
-// refused reports a rejected batch to its partition. The partition then accepts no later batch from the same idempotent
-// producer until the rejected batch is sent again.
-func (d *producePart) refused(err error) {
-	if d.part != nil && d.part.Refused(d.Data, err) {
-		d.req.c.srv.count.refusalsForgotten.Add(1)
 	}
 }
 
@@ -308,36 +291,6 @@ func (p *produce) check(d *producePart, denied error) (code, error) {
 	return p.appendTo(part, d)
 }
 
-// checkTransactional returns the reason why a transactional batch is refused, or nil.
-func (p *produce) checkTransactional(d *producePart) error {
-	if err := p.c.srv.noTransactions(); err != nil {
-		return fmt.Errorf("%w: %w", partition.ErrTransactionState, err)
-	}
-	if !p.txn {
-		d.part = nil // The partition is not told, or this client could block the producer id of another client.
-		return errTransactionDenied
-	}
-	return d.Err
-}
-
-// restore appends a batch to a topic that is being restored from a backup. The batch stays exactly as the original
-// cluster stored it, because the topic's configs apply only to batches produced after the restore.
-func (p *produce) restore(part Partition, d *producePart) (c code, err error) {
-	if d.Batch, err = partition.ParseRestored(d.Data); err == nil && p.c.srv.cfg.Backend.DiskFull() {
-		err = replica.ErrDiskFull
-	}
-	if err == nil && d.Batch.Transactional() {
-		err = part.Settings().CheckPlaceholders()
-	}
-	if err == nil && d.Batch.Sparse() && p.c.srv.noTransactions() != nil {
-		err = fmt.Errorf("%w: restored batch has gaps: %v", partition.ErrInvalidBatch, p.c.srv.noTransactions())
-	}
-	if err != nil {
-		return codeOf(err), err
-	}
-	return p.appendTo(part, d)
-}
-
 // appendTo submits a validated batch to its partition.
 func (p *produce) appendTo(part Partition, d *producePart) (code, error) {
 	d.Wait = replica.WaitDurable
@@ -346,8 +299,7 @@ func (p *produce) appendTo(part Partition, d *producePart) (code, error) {
 	}
 	d.Reply = d
 	if p.trace != nil {
-		d.Trace = p.trace
-		p.trace.Records += int64(d.Batch.Records)
+		p.traceBatch(d)
 	}
 	p.pending.Add(1)
 	if err := part.Append(&d.Append); err != nil {

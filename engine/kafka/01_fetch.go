@@ -189,10 +189,7 @@ func (c *conn) runFetch(k *call) {
 		f.encode(k.header, c, q, top)
 		return
 	}
-	f.maxBytes = min(max(f.maxBytes, 0), c.srv.cfg.FetchBytesMax)
-	if q.Rate > 0 {
-		f.maxBytes = int(min(int64(f.maxBytes), q.Rate/fetchesPerSecond))
-	}
+	f.maxBytes = q.limitFetch(min(max(f.maxBytes, 0), c.srv.cfg.FetchBytesMax))
 	f.buffers = &c.wr.buffers
 	c.findFetch(f)
 	if len(f.rack) > 0 && f.anyReplica {
@@ -208,24 +205,6 @@ func (c *conn) runFetch(k *call) {
 	f.encode(k.header, c, q, codeNone)
 	if f.session != nil {
 		f.session.answered(f)
-	}
-}
-
-// authorizeFetch sets the error code of each active partition that the client may not read.
-func (c *conn) authorizeFetch(f *fetch) {
-	grant := c.grant(keyFetch)
-	if grant.Unlimited() {
-		return
-	}
-	var checked *fetchTopic
-	var err error
-	for _, p := range f.active {
-		if p.topic != checked {
-			checked, err = p.topic, c.checkTopic(&grant, f.byID, p.topic.name, p.topic.id)
-		}
-		if err != nil {
-			p.code, p.delayError = codeOfTopic(err, f.byID), false
-		}
 	}
 }
 
@@ -345,21 +324,8 @@ func (p *fetchPart) read(f *fetch, left int, first bool) {
 		p.res = partition.ReadResult{Offsets: p.part.Offsets()}
 		return
 	}
-	if p.lastEpoch >= 0 {
-		if p.offsetMissing() { // The epoch check below would mistake a lagging replica for a truncated log.
-			p.code, p.delayError = codeOffsetNotAvailable, true
-			return
-		}
-		end := p.part.EpochEnd(p.lastEpoch)
-		if end.Epoch < 0 {
-			p.code = codeOffsetOutOfRange
-			return
-		}
-		if end.Epoch < p.lastEpoch || end.End < p.offset {
-			p.diverged = end
-			p.res = partition.ReadResult{Offsets: p.part.Offsets()}
-			return
-		}
+	if p.lastEpoch >= 0 && !p.checkLastEpoch() {
+		return
 	}
 	limit := min(left, int(p.max))
 	if f.noBudget || limit <= 0 && !first {
@@ -481,27 +447,5 @@ func (p *fetchPart) encode(f *fetch, v int16, flex bool, o *out, b Backend, lead
 	}
 	if flex {
 		p.encodeTags(v, o, b, lead)
-	}
-}
-
-// encodeTags writes a partition's tagged fields: the diverging epoch (tag 0) or the current leader (tag 1).
-func (p *fetchPart) encodeTags(v int16, o *out, b Backend, lead *leaders) {
-	var at leaderAt
-	if v >= 16 && (p.code == codeNotLeader || p.code == codeFencedEpoch) {
-		at = lead.find(b, p.topic.name, p.topic.id, p.index)
-	}
-	switch {
-	case p.code == codeNone && p.diverged.Epoch >= 0:
-		o.uvarint(1)
-		o.uvarint(0)
-		o.uvarint(13)
-		o.i32(int32(p.diverged.Epoch))
-		o.i64(int64(p.diverged.End))
-		o.tags(true)
-	case at.node != 0:
-		o.uvarint(1)
-		lead.tag(o, 1, at)
-	default:
-		o.tags(true)
 	}
 }

@@ -16,7 +16,7 @@ import (
 //
 // Behaviour follows ClientQuotasImage and ClientQuotaControlManager of Kafka 4.1. An entity consists of a user, a
 // client id or both. A null name stands for the default. The changes to one entity are atomic. An invalid entity, key
-// or value is INVALID_REQUEST. access/throttletime.go and conn_pause.go enforce the quotas.
+// or value is INVALID_REQUEST. access/throttletime.go and quota_throttle.go enforce the quotas.
 //
 // Differs from Kafka: only producer_byte_rate and consumer_byte_rate exist, so an IP address cannot have a quota.
 var (

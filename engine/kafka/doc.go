@@ -2,8 +2,8 @@
 // named after the API key.
 //
 // The package knows nothing about Raft, logs, files or metadata. It reaches the node through the Backend and Partition
-// interfaces (backend.go). Consumer group requests are passed whole to package coordinator. Transactions are not
-// supported.
+// interfaces (backend.go). Consumer group requests are passed whole to package coordinator. The requests of a
+// transaction's coordinator go to package txn.
 //
 // The package uses two concrete types of the engine. partition.Append is a batch that is being appended, and
 // replica.Wait is the condition for acknowledging that batch. Sharing these types lets one object carry a batch from
@@ -30,7 +30,7 @@
 // # Security
 //
 // A listener (advertised_listeners.go) may require TLS and a SASL login, which the reader runs (sasl_handshake.go).
-// permissions.go names the permission of each API, and conn_pause.go applies quotas. Package access makes the
+// permissions.go names the permission of each API, and quota_throttle.go applies quotas. Package access makes the
 // decisions.
 //
 // # Invariants

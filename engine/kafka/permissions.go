@@ -171,6 +171,24 @@ func (c *conn) checkTopic(g *grant, byID bool, name []byte, id ids.TopicID) erro
 	return nil
 }
 
+// authorizeFetch sets the error code of each active partition that the client may not read.
+func (c *conn) authorizeFetch(f *fetch) {
+	grant := c.grant(keyFetch)
+	if grant.Unlimited() {
+		return
+	}
+	var checked *fetchTopic
+	var err error
+	for _, p := range f.active {
+		if p.topic != checked {
+			checked, err = p.topic, c.checkTopic(&grant, f.byID, p.topic.name, p.topic.id)
+		}
+		if err != nil {
+			p.code, p.delayError = codeOfTopic(err, f.byID), false
+		}
+	}
+}
+
 // splitTopics separates the topics of a request into those that the request may use and those that it may not use.
 func splitTopics[T any](g *grant, topics []T, name func(*T) string) (allowed, denied []T) {
 	if g.Unlimited() {

@@ -44,44 +44,6 @@ func (c *conn) write() {
 	}
 }
 
-// cleanup closes the socket, waits for the reader goroutine, and releases the memory reservations of the requests that
-// are still queued.
-func (c *conn) cleanup() {
-	c.kill(closedByClient)
-	<-c.eof
-	c.srv.closeLog.write(c.srv.cfg.Log, c.closeReason(), c.nc, c.offendingRequest())
-	for {
-		e, ok, _ := c.ring.first()
-		if !ok {
-			break
-		}
-		if e.prod == nil {
-			c.srv.budget.release(int64(e.bytes))
-		}
-		c.ring.pop()
-	}
-	c.releaseFetched()
-	c.closeSession()
-	if c.wr.timer != nil {
-		c.wr.timer.Stop()
-	}
-	c.wr.alarm.Stop()
-	c.srv.unregister(c)
-}
-
-// offendingRequest returns the bytes received of the request that caused the connection to close, if there is such a
-// request. The connection's reader goroutine must have exited.
-func (c *conn) offendingRequest() []byte {
-	why := c.closeReason()
-	if c.rd.session.bare { // The bytes may be a password.
-		return nil
-	}
-	if c.rd.refused != nil || why == closedNoReader || why == closedUnacked {
-		return c.rd.refused
-	}
-	return c.rd.buf[min(c.rd.r+prefixBytes, c.rd.w):c.rd.w]
-}
-
 // enqueue passes a request to the writer goroutine. It runs on the reader goroutine.
 //
 // A Produce request does not wake an idle writer if the writer's timer will fire before the request's deadline anyway.
@@ -191,14 +153,6 @@ func (c *conn) flush() bool {
 	return true
 }
 
-// finishTraces records the sampled requests whose responses were just written.
-func (c *conn) finishTraces(now time.Duration) {
-	for _, t := range c.wr.traces {
-		c.srv.stages.Finish(t, c.srv.start.Add(now))
-	}
-	c.wr.traces = c.wr.traces[:0]
-}
-
 // Each chunk of stepBytes bytes must be sent within WriteTimeout, or we assume that the client has stopped reading. A
 // timeout per chunk lets a client on a slow link receive a large response. The whole response must be sent within
 // sendTimeouts * WriteTimeout, because it occupies memory until then, and because clients do not wait for minutes
@@ -241,11 +195,4 @@ func (c *conn) send(bufs net.Buffers) error {
 		bufs = bufs[n:]
 	}
 	return nil
-}
-
-func writeCloseReason(err error) reason {
-	if t, ok := err.(net.Error); ok && t.Timeout() {
-		return closedNoReader
-	}
-	return closedNetwork
 }

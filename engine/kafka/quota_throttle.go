@@ -25,6 +25,14 @@ type quota struct {
 	client string
 }
 
+// limitFetch lowers the size limit of a Fetch response to the response's share of the quota.
+func (q quota) limitFetch(bytes int) int {
+	if q.Rate > 0 {
+		return int(min(int64(bytes), q.Rate/fetchesPerSecond))
+	}
+	return bytes
+}
+
 func (c *conn) hasQuotas() bool { return c.srv.cfg.Guard.Policy().Quotas.Len() > 0 }
 
 // quotaOf returns the quota of this connection's user with a client id.

@@ -14,6 +14,9 @@ import (
 	"dyno/internal/access"
 )
 
+// The first batch of a transaction in a partition is verified with the coordinator (KIP-890); see verifyTransaction. A
+// transactional batch needs the request's transactional id and the right to write to it.
+
 // Transactions locates the coordinators of transactions. It is safe for concurrent use.
 type Transactions interface {
 	// Unavailable returns the reason why the cluster does not support transactions, or nil.
@@ -81,6 +84,25 @@ const (
 	produceAbortable = 11 // the client understands TRANSACTION_ABORTABLE
 	produceJoins     = 12 // a batch adds its partition to the transaction
 )
+
+// admitTransaction checks that the client may use the request's transactional id, and then verifies the batches.
+func (p *produce) admitTransaction(id string, g *grant) {
+	if p.txn = g.allows(access.TransactionalID, id); p.txn && p.c.srv.noTransactions() == nil {
+		p.verifyTransaction(id, new(*g))
+	}
+}
+
+// checkTransactional returns the reason why a transactional batch is refused, or nil.
+func (p *produce) checkTransactional(d *producePart) error {
+	if err := p.c.srv.noTransactions(); err != nil {
+		return fmt.Errorf("%w: %w", partition.ErrTransactionState, err)
+	}
+	if !p.txn {
+		d.part = nil // The partition is not told, or this client could block the producer id of another client.
+		return errTransactionDenied
+	}
+	return d.Err
+}
 
 // verifyTransaction asks the coordinator about each batch that would open the transaction in its partition. It sets the
 // batch's VerifiedMS or Err. It runs on the connection's reader goroutine, so that no later batch of the producer can
