@@ -44,10 +44,10 @@ func (p *Partition) stampBatch(a *Append, data []byte, nowMS int64) error {
 	if in.LastOffsetDelta < 0 {
 		return fmt.Errorf("%w: negative last offset delta %d", ErrInvalidBatch, in.LastOffsetDelta)
 	}
-	if base := baseOffset(data); leaderEpoch(data) == restoredEpoch && base != p.next &&
-		!mutant.RestoreAnywhere.On() {
-		return fmt.Errorf("%w: restored batch begins at offset %d, but the log ends at %d",
-			ErrOffsetOutOfRange, base, p.next)
+	if leaderEpoch(data) == restoredEpoch {
+		if err := p.checkRestoredOffset(data); err != nil {
+			return err
+		}
 	}
 	var err error
 	switch {
@@ -83,18 +83,6 @@ func (p *Partition) stampBatch(a *Append, data []byte, nowMS int64) error {
 		p.chargeBudget()
 	}
 	p.setNext(p.next + ids.Offset(in.LastOffsetDelta) + 1)
-	return nil
-}
-
-func (p *Partition) stampCommand(pr *replica.Proposal) error {
-	c, err := parseCommand(pr.Data)
-	if err != nil {
-		return err
-	}
-	if hw := p.index.end; c.kind == kindLogStart && ids.Offset(c.value) > hw {
-		return fmt.Errorf("%w: log start %d is above the high watermark %d", ErrOffsetOutOfRange, c.value, hw)
-	}
-	p.pending.push(stamped{base: p.next, producer: ids.NoProducer, delta: -1})
 	return nil
 }
 

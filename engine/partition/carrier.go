@@ -120,6 +120,15 @@ func (p *Partition) stampCarrier(a *Append, data []byte) error {
 	return nil
 }
 
+// checkCarrier is checkEntry for a carrier.
+func checkCarrier(e *replica.Entry, end ids.Offset) error {
+	c := readCarrier(e.Data)
+	if err := c.check(end); err != nil {
+		return fmt.Errorf("%w: entry %d: %w", ErrDamaged, e.Index, err)
+	}
+	return nil
+}
+
 // publishCarrier applies a validated carrier. The caller holds p.mu.
 func (p *Partition) publishCarrier(e *replica.Entry) {
 	bytes := readInfo(e.Data).Bytes

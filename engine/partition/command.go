@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"dyno/engine/ids"
+	"dyno/engine/replica"
 )
 
 // An entry's data is a record batch or a command. A batch begins with its base
@@ -84,4 +85,40 @@ func parseCommand(data []byte) (command, error) {
 		return command{}, fmt.Errorf("%w: command of kind %d has negative value %d", ErrInvalidBatch, c.kind, c.value)
 	}
 	return c, nil
+}
+
+// stampCommand is Stamp for a command.
+func (p *Partition) stampCommand(pr *replica.Proposal) error {
+	c, err := parseCommand(pr.Data)
+	if err != nil {
+		return err
+	}
+	if hw := p.index.end; c.kind == kindLogStart && ids.Offset(c.value) > hw {
+		return fmt.Errorf("%w: log start %d is above the high watermark %d", ErrOffsetOutOfRange, c.value, hw)
+	}
+	p.pending.push(stamped{base: p.next, producer: ids.NoProducer, delta: -1})
+	return nil
+}
+
+// checkCommand is checkEntry for a command.
+func (p *Partition) checkCommand(e *replica.Entry) error {
+	c, err := parseCommand(e.Data)
+	if err != nil {
+		return fmt.Errorf("%w: entry %d: %w", ErrDamaged, e.Index, err)
+	}
+	if e.Index > p.seen && c.kind < kindBegin {
+		p.producers.execute(c)
+	}
+	return nil
+}
+
+// publishCommand is publish for a command. The caller holds p.mu.
+func (p *Partition) publishCommand(e *replica.Entry) error {
+	c, err := parseCommand(e.Data)
+	if err == nil && c.kind == kindLogStart && e.Index > p.seen {
+		p.setStart(min(ids.Offset(c.value), p.index.end))
+	} else if err == nil && c.kind >= kindBegin && e.Index > p.seen {
+		p.applyStepCommand(e.Index, c.kind, e.Data)
+	}
+	return err
 }

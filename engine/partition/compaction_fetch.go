@@ -1,11 +1,13 @@
 package partition
 
 import (
+	"fmt"
 	"slices"
 	"sync"
 	"weak"
 
 	"dyno/engine/ids"
+	"dyno/engine/replica"
 )
 
 // A carrier can only be read whole, but a consumer's size limits may leave room for only a part of it. Such a piece is
@@ -107,3 +109,18 @@ func (c *pieceCache) remove(i int) {
 	c.bytes -= len(c.list[i].body)
 	c.list = slices.Delete(c.list, i, i+1)
 }
+
+// readBelowHorizon reads compacted offsets. passed means that the read must continue at the horizon.
+func (p *Partition) readBelowHorizon(g *generation, args ReadArgs, limit ids.Offset, res *ReadResult) (passed bool,
+	err error) {
+	passed, err = p.readCleaned(g, args, limit, res)
+	if passed && err == nil && g.horizon >= limit { // a forced recovery has lost the end
+		b, _ := Gap(args.Offset, limit)
+		res.Batches, res.Bytes = [][]byte{b}, len(b)
+		return false, nil
+	}
+	return passed, err
+}
+
+// errMoved means that retention or compaction has passed the offsets of a read.
+var errMoved = fmt.Errorf("%w: the offsets were cleaned or deleted during the read", replica.ErrUnavailable)

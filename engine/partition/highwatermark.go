@@ -94,25 +94,14 @@ func (p *Partition) checkEntry(e *replica.Entry, end ids.Offset) (ids.Offset, er
 		}
 	}
 	if isCommand(e.Data) {
-		c, err := parseCommand(e.Data)
-		if err != nil {
-			return end, fmt.Errorf("%w: entry %d: %w", ErrDamaged, e.Index, err)
-		}
-		if e.Index > p.seen && c.kind < kindBegin {
-			p.producers.execute(c)
-		}
-		return end, nil
+		return end, p.checkCommand(e)
 	}
 	if len(e.Data) < headerBytes || baseOffset(e.Data) != end {
 		return end, fmt.Errorf("%w: entry %d (%d bytes) is not a batch that begins at offset %d",
 			ErrDamaged, e.Index, len(e.Data), end)
 	}
 	if isCarrier(e.Data) {
-		c := readCarrier(e.Data)
-		if err := c.check(end); err != nil {
-			return end, fmt.Errorf("%w: entry %d: %w", ErrDamaged, e.Index, err)
-		}
-		return end, nil
+		return end, checkCarrier(e, end)
 	}
 	in := readInfo(e.Data)
 	if in.LastOffsetDelta < 0 {
@@ -156,13 +145,7 @@ func (p *Partition) publish(e *replica.Entry) error {
 		return nil
 	}
 	if isCommand(e.Data) {
-		c, err := parseCommand(e.Data)
-		if err == nil && c.kind == kindLogStart && e.Index > p.seen {
-			p.setStart(min(ids.Offset(c.value), p.index.end))
-		} else if err == nil && c.kind >= kindBegin && e.Index > p.seen {
-			p.applyStepCommand(e.Index, c.kind, e.Data)
-		}
-		return err
+		return p.publishCommand(e)
 	}
 	if isCarrier(e.Data) {
 		p.publishCarrier(e)

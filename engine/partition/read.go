@@ -46,12 +46,9 @@ func (p *Partition) read(args ReadArgs) (ReadResult, error) {
 		live, passed := args, true
 		if args.Offset < min(g.horizon, limit) {
 			live.Offset = g.horizon
-			passed, err = p.readCleaned(g, args, limit, &res)
+			passed, err = p.readBelowHorizon(g, args, limit, &res)
 		}
-		if passed && err == nil && args.Offset < limit && live.Offset >= limit { // a forced recovery has lost the end
-			b, _ := Gap(args.Offset, limit)
-			res.Batches, res.Bytes = [][]byte{b}, len(b)
-		} else if passed && err == nil {
+		if passed && err == nil {
 			if err = p.readLive(g, live, limit, &res); err == nil && args.Committed && extended && res.Bytes > 0 {
 				res.Aborted, err = p.abortedIn(live.Offset, endOffset(res.Batches[len(res.Batches)-1]))
 			}
@@ -82,9 +79,6 @@ func (p *Partition) Unread(offset ids.Offset, committed bool) (bytes int64, know
 	sp := p.plan(offset, limit, math.MaxInt32, true)
 	return sp.bytes, !sp.cold
 }
-
-// errMoved means that retention or compaction has passed the offsets of a read.
-var errMoved = fmt.Errorf("%w: the offsets were cleaned or deleted during the read", replica.ErrUnavailable)
 
 // readLive reads the batches that the producers have sent, up to the given offset. After an error it returns the
 // batches that were already read, and the next read runs into the error again.

@@ -8,6 +8,7 @@ import (
 	"math"
 
 	"dyno/engine/ids"
+	"dyno/internal/mutant"
 )
 
 // A topic that is being restored (Settings.Restoring) accepts only batches that another cluster stored, at their
@@ -191,4 +192,13 @@ func checkSparse(b []byte) error {
 		err = fmt.Errorf("%w: restored batch: offset %d is out of order or out of range", ErrInvalidBatch, next-1)
 	}
 	return err
+}
+
+// checkRestoredOffset checks that a restored batch gets the offsets that it had in the original cluster.
+func (p *Partition) checkRestoredOffset(b []byte) error {
+	if base := baseOffset(b); base != p.next && !mutant.RestoreAnywhere.On() {
+		return fmt.Errorf("%w: restored batch begins at offset %d, but the log ends at %d",
+			ErrOffsetOutOfRange, base, p.next)
+	}
+	return nil
 }

@@ -91,41 +91,6 @@ func (p *Partition) checkIdempotent(a *Append, in *BatchInfo, nowMS int64) error
 	return nil
 }
 
-// checkTransactional is like checkIdempotent, for a partition in which producers may have transactions.
-func (p *Partition) checkTransactional(a *Append, in *BatchInfo, nowMS int64) error {
-	v, err := p.viewOf(in)
-	if err == nil && in.BaseSequence >= 0 {
-		err = p.checkIdempotent(a, in, nowMS)
-	}
-	if err == nil {
-		err = v.admit(in, a.VerifiedMS)
-	}
-	if errors.Is(err, ErrTransactionState) { // a deposed leader may have missed the marker
-		return replica.Unconfirmed(err)
-	}
-	return err
-}
-
-// checkGap validates a batch whose sequence number is unexpected, or whose producer has no state. err is the sequence
-// error if the producer has state, and nil otherwise. A producer without state may start at any sequence, because its
-// state may have expired. There are two exceptions. First, the producer must not skip one of its batches that was
-// refused. Second, if the partition may have missed such a refusal, a batch above sequence 0 must be sent twice.
-//
-// The second rule applies to a partition that never held a record. The producer's previous batch may have been refused
-// before the partition existed (KAFKA-15591), or it may have been stored in a deleted topic of the same name. Only the
-// producer knows which. After a retriable error it resends its oldest unacknowledged batch first, so a batch that comes
-// back before any earlier batch has arrived overtakes nothing. The rule also applies after the table of refusals has
-// overflowed.
-func (p *Partition) checkGap(in *BatchInfo, nowMS int64, err error) error {
-	if why := p.refused.checkPredecessor(in, nowMS); why != nil {
-		return why
-	}
-	if err == nil && in.BaseSequence != 0 && (p.next == 0 || p.refused.overflowed()) && !p.refused.isOldest(in) {
-		return errResendOldest
-	}
-	return err
-}
-
 // answerDuplicate completes a duplicate of an applied batch, giving it the offset of the original batch. Source:
 // Kafka's UnifiedLog.append, the duplicate branch.
 func (p *Partition) answerDuplicate(a *Append, m *batchMemo) error {

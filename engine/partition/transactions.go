@@ -2,6 +2,7 @@ package partition
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 
 	"dyno/engine/ids"
@@ -122,6 +123,21 @@ func (p *Partition) checkMarker(a *Append, in *BatchInfo, data []byte) error {
 	if err == nil && m.CoordinatorEpoch >= 0 && m.DecidedMS <= v.markerMS && !mutant.LateMarker.On() {
 		a.Base, a.LogStart = -1, p.start
 		return replica.ErrAgain
+	}
+	return err
+}
+
+// checkTransactional is like checkIdempotent, for a partition in which producers may have transactions.
+func (p *Partition) checkTransactional(a *Append, in *BatchInfo, nowMS int64) error {
+	v, err := p.viewOf(in)
+	if err == nil && in.BaseSequence >= 0 {
+		err = p.checkIdempotent(a, in, nowMS)
+	}
+	if err == nil {
+		err = v.admit(in, a.VerifiedMS)
+	}
+	if errors.Is(err, ErrTransactionState) { // a deposed leader may have missed the marker
+		return replica.Unconfirmed(err)
 	}
 	return err
 }
