@@ -100,3 +100,52 @@ func (t *ticker) close() {
 	close(t.stop)
 	<-t.done
 }
+
+// tickVisitsMax is about how many replicas a worker visits in one tick. A visit costs several cache misses, so
+// thousands of groups that elect their leaders together would otherwise take most of the worker's time from these
+// elections. With more ticking groups, a replica is visited less often and receives several ticks at once. A timeout
+// may then be off by less than one heartbeat interval. Leases use the clock and are not affected.
+const tickVisitsMax = 2000
+
+// tickStrideMax is the most ticks that a replica receives at once. It is the default of replica.Config.HeartbeatTicks.
+const tickStrideMax = 5
+
+// unelectedMax is how many new groups may wait for their first leader with the normal election timeout. Beyond that,
+// such a group receives only one tick in each visit. So many elections can take longer than the normal timeout, and
+// starting them again would only delay them further. A group that has lost its leader always keeps the normal timeout.
+const unelectedMax = 1000
+
+// tick sends a tick to each group that needs one, and removes the other groups from w.ticking.
+func (w *worker) tick() {
+	w.expireWindows()
+	w.tickPeers()
+	keep, stride := w.ticking[:0], min(1+len(w.ticking)/tickVisitsMax, tickStrideMax)
+	congested := w.unelected > unelectedMax
+	w.unelected = 0
+	for _, g := range w.ticking {
+		if g.unelected {
+			w.unelected++
+		}
+		if g.ticksDue++; g.ticksDue < stride {
+			keep = append(keep, g)
+			continue
+		}
+		if !g.rep.NeedsTick() {
+			g.ticking, g.ticksDue = false, 0
+			w.dropWindows(g)
+			continue
+		}
+		if g.unelected = g.rep.Role().Leader == 0 && g.rep.Commit() == 0; g.unelected && congested {
+			g.ticksDue = 1
+		}
+		for ; g.ticksDue > 0; g.ticksDue-- {
+			if g.rep.Tick() {
+				w.touch(g)
+			}
+		}
+		keep = append(keep, g)
+	}
+	clear(w.ticking[len(keep):])
+	w.m.ticker.add(len(keep) - len(w.ticking))
+	w.ticking = keep
+}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"runtime/pprof"
 	"slices"
 	"strconv"
@@ -131,16 +130,6 @@ func (w *worker) await() {
 	w.in = w.box.take(w.in, len(w.unstepped) > 0)
 }
 
-// mutantLinger sleeps to let proposals accumulate before the worker takes them from the mailbox.
-func (b *mailbox) mutantLinger() {
-	b.mu.Lock()
-	proposed := len(b.in.props) > 0
-	b.mu.Unlock()
-	if proposed {
-		time.Sleep(time.Duration(mutant.Linger.Size()))
-	}
-}
-
 func (w *worker) drain(in *inbox) {
 	w.counts.drains.Add(1)
 	w.out.Full = w.m.cfg.Log.Full()
@@ -259,55 +248,6 @@ func (w *worker) stepMessage(g *Group, m *raftpb.Message) (size int64) {
 	}
 	w.touch(g)
 	return size
-}
-
-// tickVisitsMax is about how many replicas a worker visits in one tick. A visit costs several cache misses, so
-// thousands of groups that elect their leaders together would otherwise take most of the worker's time from these
-// elections. With more ticking groups, a replica is visited less often and receives several ticks at once. A timeout
-// may then be off by less than one heartbeat interval. Leases use the clock and are not affected.
-const tickVisitsMax = 2000
-
-// tickStrideMax is the most ticks that a replica receives at once. It is the default of replica.Config.HeartbeatTicks.
-const tickStrideMax = 5
-
-// unelectedMax is how many new groups may wait for their first leader with the normal election timeout. Beyond that,
-// such a group receives only one tick in each visit. So many elections can take longer than the normal timeout, and
-// starting them again would only delay them further. A group that has lost its leader always keeps the normal timeout.
-const unelectedMax = 1000
-
-// tick sends a tick to each group that needs one, and removes the other groups from w.ticking.
-func (w *worker) tick() {
-	w.expireWindows()
-	w.tickPeers()
-	keep, stride := w.ticking[:0], min(1+len(w.ticking)/tickVisitsMax, tickStrideMax)
-	congested := w.unelected > unelectedMax
-	w.unelected = 0
-	for _, g := range w.ticking {
-		if g.unelected {
-			w.unelected++
-		}
-		if g.ticksDue++; g.ticksDue < stride {
-			keep = append(keep, g)
-			continue
-		}
-		if !g.rep.NeedsTick() {
-			g.ticking, g.ticksDue = false, 0
-			w.dropWindows(g)
-			continue
-		}
-		if g.unelected = g.rep.Role().Leader == 0 && g.rep.Commit() == 0; g.unelected && congested {
-			g.ticksDue = 1
-		}
-		for ; g.ticksDue > 0; g.ticksDue-- {
-			if g.rep.Tick() {
-				w.touch(g)
-			}
-		}
-		keep = append(keep, g)
-	}
-	clear(w.ticking[len(keep):])
-	w.m.ticker.add(len(keep) - len(w.ticking))
-	w.ticking = keep
 }
 
 func (w *worker) touch(g *Group) {
@@ -483,50 +423,4 @@ func (w *worker) deliver(b *batch) {
 		f()
 	}
 	w.release(b)
-}
-
-// failBatch handles a failed append by stopping all groups of this worker.
-func (w *worker) failBatch(b *batch) {
-	w.stopAll(w.m.failure())
-	for _, f := range b.calls {
-		f()
-	}
-	w.release(b)
-}
-
-func (w *worker) stopAll(err error) {
-	for _, g := range w.byID() {
-		g.rep.Stop(err)
-		w.touch(g) // so that the group's Status shows the error
-	}
-}
-
-// byID returns the worker's groups sorted by id, which keeps simulations reproducible.
-func (w *worker) byID() []*Group {
-	return slices.SortedFunc(maps.Values(w.groups), func(a, b *Group) int {
-		return cmp.Compare(a.spec.Group, b.spec.Group)
-	})
-}
-
-// close stops all groups. The worker's goroutine exits once no append is in flight.
-func (w *worker) close() {
-	for _, g := range w.byID() {
-		if g.rep.Err() == nil {
-			g.rep.Flush(&w.out)
-			w.collect(g)
-		}
-	}
-	w.stopAll(replica.ErrStopped)
-	w.submit()
-	w.closing = true
-}
-
-// refuse handles the work that arrived after the worker's loop ended. It rejects proposals but runs queued functions.
-func (w *worker) refuse(in *inbox) {
-	for _, p := range in.props {
-		p.p.Refuse(replica.ErrStopped)
-	}
-	for _, f := range in.calls {
-		f()
-	}
 }
