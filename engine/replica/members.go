@@ -151,3 +151,16 @@ func (r *Replica) applyConf(e *raftpb.Entry) error {
 	r.setConf(*r.node.ApplyConfChange(cc), idxOf(e))
 	return nil
 }
+
+// flushBefore writes the commit index to the log before the membership change at the given index. A leader proposes a
+// change only after it has applied the previous change, and sends a commit index that covers the previous change. A
+// replica must not store the new change without recording that the previous change is committed. Otherwise it would
+// restart with the membership from before both changes. A majority of that old membership could then elect the replica
+// without intersecting a majority of the newest membership.
+func (r *Replica) flushBefore(index uint64, out *Output) {
+	state := r.newest
+	state.Commit = min(state.Commit, index-1)
+	if state.Commit > r.saved.Commit {
+		r.save(state, out)
+	}
+}

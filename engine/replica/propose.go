@@ -80,19 +80,6 @@ func (r *Replica) proposeQueued(nowMS int64, out *Output) {
 	}
 }
 
-// failUnreserved handles a full disk. It fails all queued proposals except those that may use the log's reserved space.
-func (r *Replica) failUnreserved() {
-	for n := r.queue.len(); n > 0; n-- {
-		p := r.queue.pop()
-		if p.Reserve {
-			r.queue.push(p)
-			continue
-		}
-		r.queueBytes -= int64(len(p.Data))
-		p.Refuse(ErrDiskFull)
-	}
-}
-
 // stamp passes queued proposals to StateMachine.Stamp and moves them to r.stamped, in order. It stops at the first
 // proposal that does not fit, because a small batch that overtook a large batch would leave a gap in a producer's
 // sequence numbers. With ProposeSeparately it stops after one proposal.

@@ -209,19 +209,6 @@ func (r *Replica) flush(out *Output) {
 	r.save(state, out)
 }
 
-// flushBefore writes the commit index to the log before the membership change at the given index. A leader proposes a
-// change only after it has applied the previous change, and sends a commit index that covers the previous change. A
-// replica must not store the new change without recording that the previous change is committed. Otherwise it would
-// restart with the membership from before both changes. A majority of that old membership could then elect the replica
-// without intersecting a majority of the newest membership.
-func (r *Replica) flushBefore(index uint64, out *Output) {
-	state := r.newest
-	state.Commit = min(state.Commit, index-1)
-	if state.Commit > r.saved.Commit {
-		r.save(state, out)
-	}
-}
-
 func (r *Replica) save(state raftpb.HardState, out *Output) {
 	if state == r.saved {
 		return
@@ -235,17 +222,6 @@ func (r *Replica) save(state raftpb.HardState, out *Output) {
 		Stream: uint64(r.cfg.Group), Kind: wal.KindState,
 		Term: state.Term, Vote: vote, Index: state.Commit,
 	})
-}
-
-// mutantSaveAgain writes redundant copies of the hard state record (56 bytes each) until they add up to 3% of an
-// entry's size.
-func (r *Replica) mutantSaveAgain(bytes int, out *Output) {
-	for left := bytes * 3 / 100; left > 0 && r.saved.Term != 0; left -= 56 {
-		out.Records = append(out.Records, wal.Record{
-			Stream: uint64(r.cfg.Group), Kind: wal.KindState, Term: r.saved.Term, Vote: r.saved.Vote,
-			Index: r.saved.Commit,
-		})
-	}
 }
 
 // Stored tells the replica that the append that produced s is durable, along with all earlier appends. The messages
