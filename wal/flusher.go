@@ -306,12 +306,8 @@ func (w *flusher) writeDirect(p []byte, off int64) (int64, error) {
 	if w.overlapped.to > 0 {
 		return int64(len(p)), w.finishOverlapped(off)
 	}
-	if half := len(p) / 2 / pageBytes * pageBytes; half > 0 && mutant.TwoWrites.On() {
-		if n, err := w.seg.file.WriteDirect(p[:half], off); err != nil {
-			return int64(n), err
-		}
-		n, err := w.seg.file.WriteDirect(p[half:], off+int64(half))
-		return int64(half + n), err
+	if mutant.TwoWrites.On() && len(p) >= 2*pageBytes {
+		return w.mutantWriteHalves(p, off)
 	}
 	n, err := w.seg.file.WriteDirect(p, off)
 	return int64(n), err
@@ -378,18 +374,11 @@ func (w *flusher) syncSegment() error {
 	return nil
 }
 
-func (w *flusher) datasync() (err error) {
-	if mutant.LockedSync.On() {
-		w.l.queue.mu.Lock()
-		defer w.l.queue.mu.Unlock()
+func (w *flusher) datasync() error {
+	if mutant.NoSync.On() || mutant.FreshNoSync.On() || mutant.TwoSyncs.On() || mutant.LockedSync.On() {
+		return w.mutantDatasync()
 	}
-	if !mutant.NoSync.On() && (!w.intoAllocated || !mutant.FreshNoSync.On()) {
-		err = w.seg.file.Datasync()
-	}
-	if err == nil && mutant.TwoSyncs.On() {
-		err = w.seg.file.Datasync()
-	}
-	return err
+	return w.seg.file.Datasync()
 }
 
 // publishMax is the maximum number of records that are added to the index per lock acquisition. It bounds how long
@@ -453,44 +442,6 @@ func (w *flusher) acknowledge() {
 	}
 }
 
-// zerosAfterDivisor divides Options.confirmAfter to give the idle time after which the flusher writes zeros.
-const zerosAfterDivisor = 25
-
-// nextIdleStep returns when idleStep has work, or the zero time.
-func (w *flusher) nextIdleStep() (due time.Time) {
-	if w.unconfirmed() {
-		due = w.idleSince.Add(w.l.opts.confirmAfter)
-	}
-	if w.needsZeros() && (due.IsZero() || w.zerosAt.Before(due)) {
-		due = w.zerosAt
-	}
-	return due
-}
-
-// idleStep runs when nothing is queued. It writes the empty frame that confirms the last frame as durable, or
-// zero-fills one piece of the segment's unwritten space.
-func (w *flusher) idleStep() {
-	now := time.Now()
-	if w.unconfirmed() && now.Sub(w.idleSince) >= w.l.opts.confirmAfter {
-		w.confirm()
-	} else if w.needsZeros() && !now.Before(w.zerosAt) {
-		w.zerosAt = now.Add(w.zeroPiece())
-	}
-}
-
-// confirm writes an empty frame whose durable watermark covers the previous frame. Corruption of the previous frame
-// then cannot be mistaken for a torn write. The empty frame is not synced. It becomes durable with the next frame or
-// through the kernel's writeback.
-func (w *flusher) confirm() {
-	w.beginFrame()
-	if w.write(0) != nil {
-		return
-	}
-	w.confirmed = true
-	w.l.counters.confirms.Add(1)
-	w.setEnd()
-}
-
 // shutdown closes the log cleanly: it syncs everything and writes a final frame with flagClean.
 func (w *flusher) shutdown() {
 	for _, s := range w.next {
@@ -506,13 +457,6 @@ func (w *flusher) shutdown() {
 	if w.write(flagClean) == nil && w.syncSegment() == nil {
 		w.setEnd()
 	}
-}
-
-// unconfirmed reports whether to write an empty frame that confirms the last frame as durable. It returns true if no
-// frame records the current durable watermark yet, and the segment has space for that frame and a clean-shutdown frame.
-func (w *flusher) unconfirmed() bool {
-	return !w.confirmed && w.seg != nil && w.pos+2*flushBytes <= w.seg.size && w.durable == point{w.seg.seq, w.pos} &&
-		w.l.Err() == nil
 }
 
 func (w *flusher) setEnd() {
