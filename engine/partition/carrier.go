@@ -187,13 +187,6 @@ func (p *Partition) subtractCarriers(files []LogFile) {
 	}
 }
 
-// EntryReader is implemented by a cold tier that can return an entry by its log index. A partition that is compacted
-// or has many aborted transactions needs such a cold tier.
-type EntryReader interface {
-	// ReadEntry returns the data of an entry, or nil if the entry has been deleted. It may read the disk.
-	ReadEntry(index ids.LogIndex) ([]byte, error)
-}
-
 // errNoCarrier means that the replica has not received a carrier yet, or has already deleted it.
 var errNoCarrier = fmt.Errorf("%w: the replica is catching up", replica.ErrUnavailable)
 
@@ -249,8 +242,8 @@ func (p *Partition) readEntry(sp *span, index ids.LogIndex) ([]byte, error) {
 		}
 		return entries[0].Data, nil
 	}
-	if cold, ok := p.cold.(EntryReader); ok {
-		return cold.ReadEntry(index)
+	if p.cold != nil {
+		return p.cold.ReadEntry(index)
 	}
 	return nil, errNoCold
 }

@@ -11,36 +11,6 @@ import (
 	"dyno/engine/replica"
 )
 
-// Hot reads the recent log entries, which have not yet been moved from the WAL to the cold tier.
-type Hot interface {
-	// Read returns consecutive entries from [lo, hi), starting at lo. It returns at most maxBytes of data, but always
-	// at least one entry. All requested entries have been applied, but the Raft worker may still be in the loop
-	// iteration that applied them. Read may read the disk. It returns replica.ErrCompacted if lo was truncated from the
-	// log. It is safe for concurrent use.
-	Read(lo, hi ids.LogIndex, maxBytes int64) ([]replica.Entry, error)
-}
-
-// Cold is the cold tier: the files with the batches that were moved out of the log. engine/store's Log implements it.
-// All methods are safe for concurrent use, and all except End and Start may read the disk. The checksums of returned
-// batches are verified.
-type Cold interface {
-	// End returns the log index of the last stored entry (0 if none was ever stored) and the offset after the last
-	// batch.
-	End() (ids.LogIndex, ids.Offset)
-	// Start returns the base offset of the first batch, or the end offset if there is none.
-	Start() ids.Offset
-	// ReadOffset returns up to maxBytes of whole batches, starting with the batch that contains the offset. If the last
-	// argument is true, it returns the first batch even if that batch exceeds maxBytes. An empty result is not an
-	// error.
-	ReadOffset(offset ids.Offset, maxBytes int, one bool) ([][]byte, error)
-	// ByTime returns the first batch that ends after the given offset and has a largest timestamp of at least ms. It
-	// returns nil if there is no such batch.
-	ByTime(ms int64, from ids.Offset) ([]byte, error)
-	// MaxTime returns the batch with the largest timestamp among those that end after the given offset. On a tie it
-	// returns the first such batch. It returns nil if no batch ends after the offset.
-	MaxTime(from ids.Offset) ([]byte, error)
-}
-
 // Config configures New. A zero value selects the default that the field's comment gives.
 type Config struct {
 	Settings Settings
@@ -95,7 +65,7 @@ type Partition struct {
 	settings   atomic.Pointer[Settings]
 	parkedMax  int
 	parkedFull *atomic.Uint64
-	cold       Cold
+	cold       coldTier
 	watch      watchers
 	refused    refusals
 	admission  admission
@@ -127,7 +97,7 @@ type Partition struct {
 
 	// mu guards the state that readers use. It is held for one lookup or one chunk of entries, never during I/O.
 	mu         sync.Mutex
-	hot        Hot
+	hot        hotTier
 	index      hotIndex // index.end is the offset after the last applied batch
 	visibility visibility
 	epochs     epochs
@@ -168,7 +138,7 @@ func New(c Config) (*Partition, error) {
 	if err := c.validate(); err != nil {
 		return nil, err
 	}
-	p := &Partition{parkedMax: c.ParkedMax, parkedFull: c.ParkedFull, cold: c.Cold, pending: newPending(),
+	p := &Partition{parkedMax: c.ParkedMax, parkedFull: c.ParkedFull, cold: adaptCold(c.Cold), pending: newPending(),
 		visibility: visibility{upTo: replica.ShowAll},
 		producers:  newProducers(c.ProducersMax, c.ProducerExpiryMS)}
 	p.generation, p.abortedPerList, p.arrivals = uncleaned, c.AbortedPerList, newArrivals()
@@ -200,7 +170,7 @@ func New(c Config) (*Partition, error) {
 func (p *Partition) Attach(h Hot) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.hot = h
+	p.hot = adaptHot(h)
 }
 
 // Settings returns the topic's current configs, which are shared and must not be modified. SetSettings replaces them.

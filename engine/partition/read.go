@@ -138,7 +138,7 @@ type span struct {
 	limit  ids.Offset   // the offset at which the read ends; cold tier only
 	one    bool         // return the first batch even if it exceeds the limit; cold tier only
 	moved  ids.LogIndex // index of the last entry in the cold tier when the read was planned
-	hot    Hot
+	hot    hotTier
 
 	buffers *Buffers // may be nil
 }
@@ -186,13 +186,7 @@ func (p *Partition) fetch(sp *span) ([][]byte, error) {
 		if p.cold == nil {
 			return nil, errNoCold
 		}
-		if cold, ok := p.cold.(rangedCold); ok {
-			return cold.ReadOffsetRange(sp.base, sp.limit, int(sp.bytes), sp.one, sp.buffers.allocator())
-		}
-		if cold, ok := p.cold.(BufferedCold); ok && sp.buffers != nil {
-			return cold.ReadOffsetInto(sp.base, int(sp.bytes), sp.one, sp.buffers.allocator())
-		}
-		return p.cold.ReadOffset(sp.base, int(sp.bytes), sp.one)
+		return p.cold.ReadOffsetRange(sp.base, sp.limit, int(sp.bytes), sp.one, sp.buffers.allocator())
 	}
 	entries, err := sp.readHot()
 	if err != nil {
@@ -208,8 +202,8 @@ func (p *Partition) fetch(sp *span) ([][]byte, error) {
 }
 
 func (sp *span) readHot() ([]replica.Entry, error) {
-	if hot, ok := sp.hot.(BufferedHot); ok && sp.buffers != nil {
-		return hot.ReadInto(sp.lo, sp.hi, sp.bytes+commandSlackBytes, sp.buffers.allocator())
+	if sp.buffers != nil {
+		return sp.hot.ReadInto(sp.lo, sp.hi, sp.bytes+commandSlackBytes, sp.buffers.allocator())
 	}
 	return sp.hot.Read(sp.lo, sp.hi, sp.bytes+commandSlackBytes)
 }

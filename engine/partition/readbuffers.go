@@ -4,25 +4,7 @@ import (
 	"bytes"
 	"math/bits"
 	"sync"
-
-	"dyno/engine/ids"
-	"dyno/engine/replica"
 )
-
-// BufferedHot is a Hot that can read from the disk into memory that the callback supplies.
-type BufferedHot interface {
-	ReadInto(lo, hi ids.LogIndex, maxBytes int64, alloc func(bytes int) []byte) ([]replica.Entry, error)
-}
-
-// BufferedCold is a Cold that can read from the disk into memory that the callback supplies.
-type BufferedCold interface {
-	ReadOffsetInto(offset ids.Offset, maxBytes int, one bool, alloc func(bytes int) []byte) ([][]byte, error)
-}
-
-// rangedCold is a Cold that can stop a read before the batch at the offset end. The callback may be nil.
-type rangedCold interface {
-	ReadOffsetRange(offset, end ids.Offset, maxBytes int, one bool, alloc func(bytes int) []byte) ([][]byte, error)
-}
 
 // Buffers lends pooled memory to reads. The batches of these reads are valid until Release. The zero value is ready for
 // use. Buffers must not be copied, and is not safe for concurrent use.
