@@ -61,7 +61,7 @@ func appendEach(l *groupLog, first, last, term uint64, kind raftpb.EntryType) {
 }
 
 func TestHeadsFollowTheLog(t *testing.T) {
-	l := openGroupLog(1, NewMemoryLog(), nil, &tailCache{max: 10 * (entryBytes + 1000)})
+	l := openGroupLog(1, newLogReader(NewMemoryLog()), nil, &tailCache{max: 10 * (entryBytes + 1000)})
 	l.headBytes = 8
 	appendEach(l, 1, 1, 1, raftpb.EntryConfChangeV2)
 	appendEach(l, 2, 15, 1, raftpb.EntryNormal)
@@ -84,7 +84,8 @@ func TestHeadsFollowTheLog(t *testing.T) {
 
 func TestAppliedHeadsDisplaceNoHeads(t *testing.T) {
 	cache := &tailCache{max: 20 * (entryBytes + 1000)}
-	slow, busy := openGroupLog(1, NewMemoryLog(), nil, cache), openGroupLog(2, NewMemoryLog(), nil, cache)
+	slow := openGroupLog(1, newLogReader(NewMemoryLog()), nil, cache)
+	busy := openGroupLog(2, newLogReader(NewMemoryLog()), nil, cache)
 	slow.headBytes, busy.headBytes = 100, 100
 	appendEach(slow, 1, 1, 1, raftpb.EntryNormal)
 	for last := uint64(25); last <= 200; last += 25 { // the heads of all rounds together exceed the limit
@@ -98,7 +99,8 @@ func TestAppliedHeadsDisplaceNoHeads(t *testing.T) {
 
 func TestLeadersDisplaceFollowers(t *testing.T) {
 	cache := &tailCache{max: 20 * (entryBytes + 1000)}
-	leader, follower := openGroupLog(1, NewMemoryLog(), nil, cache), openGroupLog(2, NewMemoryLog(), nil, cache)
+	leader := openGroupLog(1, newLogReader(NewMemoryLog()), nil, cache)
+	follower := openGroupLog(2, newLogReader(NewMemoryLog()), nil, cache)
 	leader.observe(0, true)
 	for i := uint64(1); i <= 100; i++ {
 		appendEach(leader, i, i, 1, raftpb.EntryNormal)

@@ -28,7 +28,7 @@ import (
 // returned are never modified: a truncation shortens slices without writing to them.
 type groupLog struct {
 	stream uint64
-	log    Log
+	log    *logReader
 	cold   Cold // may be nil
 	tail   *tailCache
 	opened replica.HardState
@@ -59,7 +59,7 @@ type entryRun struct {
 func (r *entryRun) first() ids.LogIndex { return ids.LogIndex(r.entries[0].Index) }
 func (r *entryRun) end() ids.LogIndex   { return r.first() + ids.LogIndex(len(r.entries)) }
 
-func openGroupLog(group ids.GroupID, log Log, cold Cold, t *tailCache) *groupLog {
+func openGroupLog(group ids.GroupID, log *logReader, cold Cold, t *tailCache) *groupLog {
 	l := &groupLog{stream: uint64(group), log: log, cold: cold, tail: t, first: 1}
 	if info, ok := log.Info(l.stream); ok {
 		l.first, l.prev = max(1, ids.LogIndex(info.First)), ids.Term(info.PrevTerm)
@@ -155,7 +155,7 @@ func (l *groupLog) Entries(lo, hi ids.LogIndex, bytesMax int64) ([]raftpb.Entry,
 func (l *groupLog) storedEntries(
 	c iosched.Class, lo, hi, first, front ids.LogIndex, bytesMax int64,
 ) ([]raftpb.Entry, error) {
-	records, err := l.readStored(c, lo, hi, first, front, bytesMax)
+	records, err := l.readStored(c, lo, hi, first, front, bytesMax, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -214,25 +214,14 @@ func (l *groupLog) fitting(k int, lo, hi ids.LogIndex, bytesMax int64) ids.LogIn
 	return hi
 }
 
-// scheduledLog is a Log with the method wal.Log.View.
-type scheduledLog interface {
-	View(class iosched.Class, owner uint64) wal.View
-}
-
-var _ scheduledLog = (*wal.Log)(nil)
-
 // readStored reads the records [lo, hi) from the WAL or from the Cold store. It stops before the first entry that is
-// cached in memory. The front argument is the index of that entry. A read of the WAL waits for its turn.
+// cached in memory. The front argument is the index of that entry. See logReader.read for c and alloc.
 func (l *groupLog) readStored(
-	c iosched.Class, lo, hi, first, front ids.LogIndex, bytesMax int64,
+	c iosched.Class, lo, hi, first, front ids.LogIndex, bytesMax int64, alloc func(int) []byte,
 ) ([]wal.Record, error) {
 	hi = min(hi, front)
 	if lo >= first {
-		read := l.log.Read
-		if log, ok := l.log.(scheduledLog); ok && c != iosched.Commit {
-			read = log.View(c, 0).Read
-		}
-		records, err := read(l.stream, uint64(lo), uint64(hi), bytesMax)
+		records, err := l.log.read(c, l.stream, uint64(lo), uint64(hi), bytesMax, alloc)
 		return records, l.wrap("read entries", lo, err)
 	}
 	if l.cold == nil {
@@ -265,13 +254,6 @@ func (l *groupLog) evict(seq uint64) {
 	l.mu.Unlock()
 }
 
-// sequentialLog is a Log with the method wal.Log.ReadInto.
-type sequentialLog interface {
-	ReadInto(stream, lo, hi uint64, maxBytes int64, alloc func(int) []byte) ([]wal.Record, error)
-}
-
-var _ sequentialLog = (*wal.Log)(nil)
-
 // read returns a prefix of the entries [lo, hi). It may be called from any goroutine. Entry hi-1 must be applied, so
 // that none of the returned entries is ever replaced. The scheduler counts a read without alloc as compaction.
 func (l *groupLog) read(lo, hi ids.LogIndex, bytesMax int64, alloc func(int) []byte) ([]replica.Entry, error) {
@@ -293,14 +275,7 @@ func (l *groupLog) read(lo, hi ids.LogIndex, bytesMax int64, alloc func(int) []b
 		}
 		return out, nil
 	}
-	var records []wal.Record
-	var err error
-	if log, ok := l.log.(sequentialLog); ok && alloc != nil && lo >= first {
-		records, err = log.ReadInto(l.stream, uint64(lo), uint64(min(hi, front)), bytesMax, alloc)
-		err = l.wrap("read entries", lo, err)
-	} else {
-		records, err = l.readStored(iosched.Compaction, lo, hi, first, front, bytesMax)
-	}
+	records, err := l.readStored(iosched.Compaction, lo, hi, first, front, bytesMax, alloc)
 	if err != nil {
 		return nil, err
 	}

@@ -25,7 +25,7 @@ type viewDisk struct {
 }
 
 func (d *viewDisk) Open() replica.Log {
-	d.view = openGroupLog(5, d.log, nil, &tailCache{max: d.tail})
+	d.view = openGroupLog(5, newLogReader(d.log), nil, &tailCache{max: d.tail})
 	return d.view
 }
 
@@ -79,7 +79,7 @@ func TestGroupLog(t *testing.T) {
 func TestTailKeepsTheNewestWithinItsBytes(t *testing.T) {
 	log := NewMemoryLog()
 	tl := &tailCache{max: 10 * (entryBytes + 100)}
-	a, b := openGroupLog(1, log, nil, tl), openGroupLog(2, log, nil, tl)
+	a, b := openGroupLog(1, newLogReader(log), nil, tl), openGroupLog(2, newLogReader(log), nil, tl)
 	for i := range 50 {
 		for _, l := range []*groupLog{a, b} {
 			l.Append([]raftpb.Entry{{Index: uint64(i + 1), Term: 1, Data: make([]byte, 100)}})

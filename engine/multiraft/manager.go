@@ -22,6 +22,7 @@ import (
 // Manager runs all groups of one node. See the package comment.
 type Manager struct {
 	cfg     Config
+	reader  *logReader
 	started uint64        // start time, which identifies this run; see replica.Config.ReadSeed
 	reopens atomic.Uint64 // calls of CloseGroup, after which a replica may run again and needs a new ReadSeed
 	workers []*worker
@@ -62,6 +63,7 @@ func New(cfg Config) (*Manager, error) {
 		failed: make(chan struct{}), closing: make(chan struct{}), ended: make(chan struct{}),
 		ticker: newTicker(cfg.Tick), catchUpLimiter: newCatchUpLimiter(cfg.CatchUpBytesPerSecond, cfg.Clock),
 	}
+	m.reader = newLogReader(cfg.Log)
 	m.monitor.m = m
 	m.ticker.monitor = &m.monitor
 	m.groups.init()
@@ -153,7 +155,7 @@ func (g *Group) open(sm replica.StateMachine) error {
 			cfg.Voters = append(cfg.Voters, member.Replica)
 		}
 	}
-	g.log = openGroupLog(g.spec.Group, g.m.cfg.Log, g.spec.Cold, &g.w.tail)
+	g.log = openGroupLog(g.spec.Group, g.m.reader, g.spec.Cold, &g.w.tail)
 	g.log.headBytes, cfg.Replay = g.spec.HeadBytes, nil
 	if g.spec.Heads != nil {
 		cfg.Replay = g.replay

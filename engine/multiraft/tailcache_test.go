@@ -8,7 +8,8 @@ import (
 
 func TestScaleTail(t *testing.T) {
 	w := &worker{tail: tailCache{max: 100 * entryBytes}}
-	m, l, index := &Manager{workers: []*worker{w}}, openGroupLog(1, NewMemoryLog(), nil, &w.tail), uint64(0)
+	m, index := &Manager{workers: []*worker{w}}, uint64(0)
+	l := openGroupLog(1, newLogReader(NewMemoryLog()), nil, &w.tail)
 	for _, percent := range []int64{100, 25, 100} {
 		m.ScaleTail(percent)
 		for range 200 {
