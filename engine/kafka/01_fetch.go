@@ -235,7 +235,7 @@ func (p *fetchPart) find(f *fetch, b Backend, self ids.NodeID) {
 		p.unsubscribe()
 		return
 	}
-	if p.sub == nil && f.session != nil || p.sub != nil && p.sub.part != p.part { // a repair replaces the replica
+	if p.sub == nil && f.session != nil || p.sub != nil && !p.sub.follows(p.part) { // a repair replaces the replica
 		p.unsubscribe()
 		f.ready.subscribe(p, new(subscription))
 	}

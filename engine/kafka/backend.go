@@ -114,6 +114,24 @@ type Notifier interface {
 	Unread(offset ids.Offset, committed bool) (bytes int64, known bool)
 }
 
+// watchedPartition adapts a Partition that is no Notifier. It wakes a Fetch without saying which partition has changed.
+type watchedPartition struct {
+	Partition
+	ready *readyList
+}
+
+func (w watchedPartition) Subscribe(partition.Subscriber) {
+	w.Watch(w.ready.wake)
+	w.ready.unnamed++
+}
+
+func (w watchedPartition) Unsubscribe(partition.Subscriber) {
+	w.Unwatch(w.ready.wake)
+	w.ready.unnamed--
+}
+
+func (watchedPartition) Unread(ids.Offset, bool) (bytes int64, known bool) { return 0, false }
+
 // Cluster describes the cluster's registered brokers and its controller.
 type Cluster struct {
 	ID         string

@@ -25,7 +25,7 @@ type readyList struct {
 type subscription struct {
 	ready  *readyList
 	of     *fetchPart // nil once the subscription is cancelled
-	part   Partition
+	part   Notifier
 	listed bool // guarded by ready.mu
 }
 
@@ -44,14 +44,17 @@ func newReadyList() *readyList { return &readyList{wake: make(chan struct{}, 1)}
 
 // subscribe subscribes to p.part, with the memory of s.
 func (r *readyList) subscribe(p *fetchPart, s *subscription) {
-	*s, p.sub = subscription{ready: r, of: p, part: p.part}, s
-	if n, ok := p.part.(Notifier); ok {
-		n.Subscribe(s)
-		p.notified = true
-	} else {
-		p.part.Watch(r.wake)
-		r.unnamed++
+	part, ok := p.part.(Notifier)
+	if !ok {
+		part = watchedPartition{p.part, r}
 	}
+	*s, p.sub, p.notified = subscription{ready: r, of: p, part: part}, s, ok
+	part.Subscribe(s)
+}
+
+// follows reports whether s is a subscription to the given replica.
+func (s *subscription) follows(part Partition) bool {
+	return s.part == part || s.part == watchedPartition{part, s.ready}
 }
 
 func (p *fetchPart) unsubscribe() {
@@ -59,12 +62,7 @@ func (p *fetchPart) unsubscribe() {
 	if s == nil {
 		return
 	}
-	if n, ok := s.part.(Notifier); ok {
-		n.Unsubscribe(s)
-	} else {
-		s.part.Unwatch(s.ready.wake)
-		s.ready.unnamed--
-	}
+	s.part.Unsubscribe(s)
 	s.of, p.sub, p.notified = nil, nil, false
 }
 
@@ -193,11 +191,10 @@ func (c *conn) awaitReady(f *fetch, end time.Duration) bool {
 // staysShort reports whether p has only grown, and the Fetch still lacks bytes. Reading after each commit instead would
 // take quadratic time for a large MinBytes, and for a transaction that is open in many partitions.
 func (c *conn) staysShort(f *fetch, p *fetchPart) bool {
-	n, ok := p.part.(Notifier)
-	if !ok || f.minBytes <= 1 && !f.committed || p.code != codeNone {
+	if f.minBytes <= 1 && !f.committed || p.code != codeNone {
 		return false
 	}
-	bytes, known := n.Unread(p.offset, f.committed)
+	bytes, known := p.sub.part.Unread(p.offset, f.committed)
 	if p.check(f, c.srv.self); !known || p.code != codeNone || bytes > int64(p.max) {
 		return false
 	}
