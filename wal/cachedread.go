@@ -7,8 +7,8 @@ import (
 	"dyno/wal/vfs"
 )
 
-// This file reads a consumer's extents through the page cache, so that further consumers need no disk. The kernel's own
-// read-ahead would mostly load the batches of other streams, so the log tells the kernel what to load.
+// This file reads extents through the page cache, so that further readers need no disk. The kernel's own read-ahead
+// would mostly load the batches of other streams, so the log tells the kernel what to load.
 //
 // Small batches of many streams are interleaved, and reading each batch alone would exhaust the disk's operations. When
 // readers keep missing the same chunk of a segment, the log therefore loads the whole chunk, which then serves the
@@ -106,15 +106,14 @@ const (
 var sparseBuffers = sync.Pool{New: func() any { return new([sparseSpanMax]byte) }}
 
 // readCached reads the extents into memory from alloc, and passes them to the last argument in order. Gaps take at most
-// a fifth of that memory.
+// a fifth of that memory. If alloc is nil, readCached uses fresh memory and spans larger gaps, to save disk operations.
 func readCached(f vfs.File, extents []Extent, alloc func(int) []byte, each func(Extent, []byte) error) error {
+	gapMax, spanMax := int64(cachedGapMax), int64(sparseSpanMax)
+	if alloc == nil {
+		gapMax, spanMax = gapBytesMax, spanBytesMax
+	}
 	for len(extents) > 0 {
-		n := 1
-		for ; n < len(extents) && extents[n].end()-extents[0].Pos <= sparseSpanMax; n++ {
-			if gap := extents[n].Pos - extents[n-1].end(); gap < 0 || gap > cachedGapMax {
-				break
-			}
-		}
+		n := countWithin(extents, gapMax, spanMax)
 		if err := readSpan(f, extents[:n], alloc, each); err != nil {
 			return err
 		}
@@ -127,7 +126,9 @@ func readCached(f vfs.File, extents []Extent, alloc func(int) []byte, each func(
 func readSpan(f vfs.File, extents []Extent, alloc func(int) []byte, each func(Extent, []byte) error) error {
 	start, bytes := extents[0].Pos, totalBytes(extents)
 	var buf, compact []byte
-	if span := extents[len(extents)-1].end() - start; span <= bytes+bytes/4 {
+	if span := extents[len(extents)-1].end() - start; alloc == nil {
+		buf = make([]byte, span)
+	} else if span <= bytes+bytes/4 {
 		buf = alloc(int(span))
 	} else {
 		sparse := sparseBuffers.Get().(*[sparseSpanMax]byte)

@@ -36,6 +36,17 @@ func (l *Log) Read(id, lo, hi uint64, maxBytes int64) ([]Record, error) {
 
 // Read implements Log.Read for a class.
 func (v View) Read(id, lo, hi uint64, maxBytes int64) ([]Record, error) {
+	return v.read(id, lo, hi, maxBytes, nil)
+}
+
+// ReadInto is like Read, for a caller that reads a stream sequentially. It takes the memory for the entries' Data from
+// the callback, and starts to load the following entries into the page cache.
+func (l *Log) ReadInto(id, lo, hi uint64, maxBytes int64, alloc func(bytes int) []byte) ([]Record, error) {
+	return l.View(iosched.Consumer, 0).read(id, lo, hi, maxBytes, alloc)
+}
+
+// read implements Read and, if alloc is not nil, ReadInto.
+func (v View) read(id, lo, hi uint64, maxBytes int64, alloc func(int) []byte) ([]Record, error) {
 	if lo >= hi {
 		return nil, nil
 	}
@@ -44,10 +55,18 @@ func (v View) Read(id, lo, hi uint64, maxBytes int64) ([]Record, error) {
 		return nil, err
 	}
 	defer v.log.unpin(locs)
-	if v.class != iosched.Commit { // a commit must not wait for a whole chunk
-		v.prefetch(nil, locs)
+	var ahead []loc
+	if alloc != nil {
+		next := lo + uint64(len(locs))
+		ahead, _ = v.log.locate(id, next, next+uint64(len(locs)), maxBytes) // the stream may end here
+		defer v.log.unpin(ahead)
 	}
-	return v.readAll(id, locs)
+	extents := make([]Extent, 0, len(locs))
+	if v.class != iosched.Commit { // a commit must not wait for a whole chunk
+		v.prefetch(extents, locs)
+		v.prefetch(extents, ahead)
+	}
+	return v.readRecords(id, locs, extents, alloc)
 }
 
 // prefetch starts to load the records at locs. It uses the given slice as a buffer.
@@ -56,38 +75,6 @@ func (v View) prefetch(extents []Extent, locs []loc) {
 		extents = extentsInSegment(extents[:0], locs)
 		v.prefetchExtents(locs[0].seg.file, fileID{seq: locs[0].seg.seq}, extents)
 	}
-}
-
-// ReadInto is like Read, for a caller that reads a stream sequentially. It takes the memory for the entries' Data from
-// the callback, and starts to load the following entries into the page cache.
-func (l *Log) ReadInto(id, lo, hi uint64, maxBytes int64, alloc func(bytes int) []byte) ([]Record, error) {
-	if lo >= hi {
-		return nil, nil
-	}
-	locs, err := l.locate(id, lo, hi, maxBytes)
-	if err != nil {
-		return nil, err
-	}
-	defer l.unpin(locs)
-	next := lo + uint64(len(locs))
-	ahead, _ := l.locate(id, next, next+uint64(len(locs)), maxBytes) // the stream may end here
-	defer l.unpin(ahead)
-	v, extents := l.View(iosched.Consumer, 0), make([]Extent, 0, len(locs))
-	v.prefetch(extents, locs)
-	v.prefetch(extents, ahead)
-	out := make([]Record, len(locs))
-	for i := 0; i < len(locs); {
-		extents = extentsInSegment(extents[:0], locs[i:])
-		err := readCached(v.file(locs[i].seg.file), extents, alloc, func(e Extent, data []byte) (err error) {
-			out[i], err = decodeRecord(id, &locs[i], data, e.Pos)
-			i++
-			return err
-		})
-		if err != nil {
-			return v.readAll(id, locs) // finds out which record is damaged
-		}
-	}
-	return out, nil
 }
 
 // extentsInSegment appends the extents of the records at the start of locs that are in the same segment.
@@ -151,36 +138,39 @@ func (l *Log) unpin(locs []loc) {
 	}
 }
 
-// readAll reads the records at locs, combining nearby records into one read.
+// readAll reads the records at locs into fresh memory.
 func (v View) readAll(id uint64, locs []loc) ([]Record, error) {
-	out := make([]Record, 0, len(locs))
-	for singly := false; len(locs) > 0; {
-		n := countNearby(locs)
-		if singly {
-			n = 1
+	return v.readRecords(id, locs, make([]Extent, 0, len(locs)), nil)
+}
+
+// readRecords reads and verifies the records at locs. It uses extents as a buffer. See readCached for alloc.
+func (v View) readRecords(id uint64, locs []loc, extents []Extent, alloc func(int) []byte) ([]Record, error) {
+	out, n := make([]Record, len(locs)), 0
+	decode := func(e Extent, data []byte) (err error) {
+		if out[n], err = decodeRecord(id, &locs[n], data, e.Pos); err == nil {
+			n++
 		}
-		start := locs[0].at.pos()
-		last := &locs[n-1].at
-		buf := make([]byte, last.pos()+headerBytes+int64(last.size)-start)
-		seg := locs[0].seg
-		if _, err := v.file(seg.file).ReadAt(buf, start); err != nil {
-			if errors.Is(err, io.EOF) || errors.Is(err, syscall.EIO) {
-				if singly = n > 1; singly { // find out which record cannot be read
-					continue
-				}
-				damage := locs[0].damage(id, "the record cannot be read: "+err.Error())
-				damage.BadSector, err = errors.Is(err, syscall.EIO), damage
-			}
+		return err
+	}
+	for most := len(locs); n < len(locs); {
+		first := n
+		extents = extentsInSegment(extents[:0], locs[n:min(n+most, len(locs))])
+		err := readCached(v.file(locs[n].seg.file), extents, alloc, decode)
+		switch unreadable := errors.Is(err, io.EOF) || errors.Is(err, syscall.EIO); {
+		case err == nil:
+		case alloc != nil: // A consumer tries again, because a fault of one read is no damage.
+			alloc = nil
+		case unreadable && countNearbyExtents(extents[n-first:]) > 1: // Find out which record cannot be read.
+			most = 1
+		case unreadable:
+			damage := locs[n].damage(id, "the record cannot be read: "+err.Error())
+			damage.BadSector = errors.Is(err, syscall.EIO)
+			return nil, fmt.Errorf("wal: cannot read stream %d: %w", id, damage)
+		case errors.Is(err, ErrCorrupt):
+			return nil, err
+		default:
 			return nil, fmt.Errorf("wal: cannot read stream %d: %w", id, err)
 		}
-		for i := range locs[:n] {
-			r, err := decodeRecord(id, &locs[i], buf, start)
-			if err != nil {
-				return nil, err
-			}
-			out = append(out, r)
-		}
-		locs = locs[n:]
 	}
 	return out, nil
 }

@@ -30,13 +30,8 @@ func (l *Log) ReadShared(seq uint64, extents []Extent) ([]Piece, error) {
 }
 
 // ReadShared implements Log.ReadShared for a class.
-func (v View) ReadShared(seq uint64, extents []Extent) (_ []Piece, err error) {
-	r, err := v.openShared(seq)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { err = cmp.Or(err, r.close()) }()
-	return r.read(extents)
+func (v View) ReadShared(seq uint64, extents []Extent) ([]Piece, error) {
+	return v.readShared(seq, extents, nil, nil, nil)
 }
 
 // ReadSharedInto is like ReadShared, but reads through the page cache, into memory from alloc. It passes each extent to
@@ -52,20 +47,31 @@ func (l *Log) ReadSharedInto(
 // ReadSharedInto implements Log.ReadSharedInto for a class.
 func (v View) ReadSharedInto(
 	seq uint64, extents, ahead []Extent, alloc func(bytes int) []byte, each func([]byte) error,
-) (err error) {
+) error {
+	_, err := v.readShared(seq, extents, ahead, alloc, each)
+	return err
+}
+
+// readShared implements ReadSharedInto or, without its last three arguments, ReadShared.
+func (v View) readShared(
+	seq uint64, extents, ahead []Extent, alloc func(int) []byte, each func([]byte) error,
+) (_ []Piece, err error) {
 	r, err := v.openShared(seq)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer func() { err = cmp.Or(err, r.close()) }()
 	if extents, err = r.translate(extents); err != nil {
-		return err
+		return nil, err
+	}
+	if each == nil && len(ahead) == 0 {
+		return r.readDirect(extents)
 	}
 	ahead, _ = r.translate(ahead) // a later read reports the error
 	file := fileID{seq, r.packed != nil}
 	v.prefetchExtents(r.file, file, extents)
 	v.prefetchExtents(r.file, file, ahead)
-	return readCached(r.file, extents, alloc, func(_ Extent, data []byte) error { return each(data) })
+	return nil, readCached(r.file, extents, alloc, func(_ Extent, data []byte) error { return each(data) })
 }
 
 // sharedReader reads from the open file of a shared segment, whether or not the file is packed.
@@ -116,17 +122,8 @@ func (r *sharedReader) translate(extents []Extent) ([]Extent, error) {
 	return r.packed.translate(r.owner, extents)
 }
 
-// read reads the extents. It combines nearby extents into one request and submits all requests together. It bypasses
-// the page cache.
-func (r *sharedReader) read(extents []Extent) ([]Piece, error) {
-	extents, err := r.translate(extents)
-	if err != nil {
-		return nil, err
-	}
-	return r.readDirect(extents)
-}
-
-// readDirect is like read, but takes positions in the file.
+// readDirect reads extents at their positions in the file. It combines nearby extents into one request and submits all
+// requests together. It bypasses the page cache.
 func (r *sharedReader) readDirect(extents []Extent) ([]Piece, error) {
 	var reads []vfs.DirectRead
 	for rest := extents; len(rest) > 0; {
@@ -152,10 +149,13 @@ func (r *sharedReader) readDirect(extents []Extent) ([]Piece, error) {
 }
 
 // countNearbyExtents returns how many extents at the start of the list are close enough for a single disk read.
-func countNearbyExtents(extents []Extent) int {
+func countNearbyExtents(extents []Extent) int { return countWithin(extents, gapBytesMax, spanBytesMax) }
+
+// countWithin returns how many extents at the start of the list have at most the given gaps and the given total span.
+func countWithin(extents []Extent, gapMax, spanMax int64) int {
 	for i := 1; i < len(extents); i++ {
 		gap := extents[i].Pos - extents[i-1].end()
-		if gap < 0 || gap > gapBytesMax || extents[i].end()-extents[0].Pos > spanBytesMax {
+		if gap < 0 || gap > gapMax || extents[i].end()-extents[0].Pos > spanMax {
 			return i
 		}
 	}
