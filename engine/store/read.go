@@ -212,56 +212,6 @@ func decodeSpan(f *file, index *frameBuffer, spans []span, items []item) ([]item
 	return items, nil
 }
 
-// readBatches reads and checks the batches among consecutive items, and returns them in order. Batches that follow each
-// other in the log file or in one shared segment are read together.
-func (l *Log) readBatches(f *file, h reader, items []item) (out [][]byte, err error) {
-	rest := make([]*item, 0, len(items))
-	for i := range items {
-		if items[i].kind == entryBatch {
-			rest = append(rest, &items[i])
-		}
-	}
-	for len(rest) > 0 {
-		n := 1
-		for n < len(rest) && rest[n].segment == rest[0].segment &&
-			(rest[0].segment != 0 || rest[n].pos == rest[n-1].pos+rest[n-1].bytes) { // a hole may lie in between
-			n++
-		}
-		var batches [][]byte
-		if rest[0].segment != 0 {
-			batches, err = l.readShared(f, h, rest[:n])
-		} else {
-			batches, err = readLocal(f, h, rest[:n])
-		}
-		if err != nil {
-			return nil, err
-		}
-		out, rest = append(out, batches...), rest[n:]
-	}
-	return out, nil
-}
-
-// readLocal reads consecutive batches from the partition's own data file with a single disk read.
-func readLocal(f *file, h reader, items []*item) ([][]byte, error) {
-	name, start, last := f.key.path+logSuffix, items[0].pos, items[len(items)-1]
-	buf := make([]byte, last.pos+last.bytes-start)
-	if got, err := h.log.ReadAt(buf, start); got < len(buf) {
-		if err = readError(name, start+int64(got), "batches", err); isDamage(err) {
-			damage := items[0].corrupt(name, start+int64(got), "the file is too short or has a bad sector")
-			damage.BadSector, err = !errors.Is(err, ErrCorrupt), damage
-		}
-		return nil, err
-	}
-	out := make([][]byte, len(items))
-	for i, it := range items {
-		out[i], buf = buf[:it.bytes:it.bytes], buf[it.bytes:]
-		if what := it.check(out[i]); what != "" {
-			return nil, it.corrupt(name, it.pos, what)
-		}
-	}
-	return out, nil
-}
-
 // check validates the bytes read for the item. It returns a description of the problem, or "" if they are valid.
 func (it *item) check(b []byte) string {
 	if what := checkBatch(b, it.base, it.term); what != "" {
@@ -284,89 +234,6 @@ func (it *item) end() ids.Offset { return it.base + ids.Offset(it.delta) + 1 }
 func (it *item) corrupt(name string, pos int64, what string) *CorruptError {
 	return &CorruptError{File: name, Pos: pos, What: what, Entry: it.index, Base: it.base, End: it.end(),
 		Bytes: it.bytes}
-}
-
-// Entries returns the entries [lo, hi) as they were appended. It stops at maxBytes of data or at the end of a file, but
-// always returns at least one entry. It reads the disk and is safe for concurrent use. The caller owns the returned
-// data. Errors: ErrCompacted, ErrUnavailable, ErrCorrupt.
-func (l *Log) Entries(lo, hi ids.LogIndex, maxBytes int64) ([]Entry, error) {
-	return l.entries(iosched.CatchUp, lo, hi, maxBytes)
-}
-
-func (l *Log) entries(class iosched.Class, lo, hi ids.LogIndex, maxBytes int64) (out []Entry, err error) {
-	err = l.withItems(class, lo, hi, maxBytes, func(f *file, h reader, items []item) (err error) {
-		out, err = l.readEntries(f, h, items)
-		return err
-	})
-	return out, err
-}
-
-// ReadEntry returns the data of one entry, or nil if the entry has been deleted. In other respects it is like Entries.
-func (l *Log) ReadEntry(index ids.LogIndex) ([]byte, error) {
-	list, err := l.entries(iosched.Consumer, index, index+1, 1)
-	if errors.Is(err, ErrCompacted) {
-		return nil, nil
-	} else if err != nil {
-		return nil, err
-	}
-	return list[0].Data, nil
-}
-
-// withItems looks up the entries that Entries returns for the same arguments, and passes them to the callback.
-func (l *Log) withItems(
-	class iosched.Class, lo, hi ids.LogIndex, maxBytes int64, do func(*file, reader, []item) error,
-) error {
-	return l.retry(func(v *view) error {
-		f, err := v.find(lo)
-		if _, last := v.bounds(); err == nil && (lo >= hi || hi > last.Index+1) {
-			err = ErrUnavailable
-		}
-		if err != nil {
-			return err
-		}
-		return l.withItemsOf(class, f, lo, hi, maxBytes, do)
-	})
-}
-
-func (l *Log) withItemsOf(
-	class iosched.Class, f *file, lo, hi ids.LogIndex, maxBytes int64, do func(*file, reader, []item) error,
-) error {
-	return l.withFile(class, f, func(h reader, spans []span) error {
-		i := sort.Search(len(spans), func(i int) bool { return spans[i].last() >= lo })
-		var items []item
-		err := walk(f, h, spans[i:], func(it *item) bool {
-			if it.index < lo {
-				return true
-			}
-			maxBytes -= it.bytes + int64(len(it.payload))
-			if it.index >= hi || maxBytes < 0 && len(items) > 0 {
-				return false
-			}
-			items = append(items, *it)
-			return true
-		})
-		if err != nil {
-			return err
-		}
-		return do(f, h, items)
-	})
-}
-
-// readEntries returns consecutive items with their data.
-func (l *Log) readEntries(f *file, h reader, items []item) ([]Entry, error) {
-	batches, err := l.readBatches(f, h, items)
-	if err != nil {
-		return nil, err
-	}
-	out := make([]Entry, len(items))
-	for i := range items {
-		it := &items[i]
-		out[i] = Entry{Index: it.index, Term: it.term, Type: it.typ, Data: it.payload}
-		if it.kind == entryBatch {
-			out[i].Data, batches = batches[0], batches[1:]
-		}
-	}
-	return out, nil
 }
 
 // ReadOffset returns whole batches, starting with the batch that contains the offset. It stops at maxBytes, at the
@@ -414,7 +281,7 @@ func (l *Log) readOffset(v *view, offset, end ids.Offset, maxBytes int, one bool
 	}
 	err := l.withFile(class, f, func(h reader, spans []span) error {
 		i := sort.Search(len(spans), func(i int) bool { return spans[i].end > offset })
-		r := consumerReads.Get().(*consumerRead)
+		r := batchReads.Get().(*batchRead)
 		defer r.release()
 		r.alloc, r.end = alloc, end
 		err := r.plan(f, h, spans[i:], offset, int64(maxBytes), one)
@@ -425,12 +292,7 @@ func (l *Log) readOffset(v *view, offset, end ids.Offset, maxBytes int, one bool
 			out = [][]byte{r.items[0].payload}
 			return nil
 		}
-		if alloc != nil {
-			if out = r.read(l, f, h); out != nil {
-				return nil
-			}
-		}
-		out, err = l.readBatches(f, h, r.items)
+		out, err = r.read(l, f, h)
 		return err
 	})
 	return out, err

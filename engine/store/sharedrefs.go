@@ -90,66 +90,6 @@ func (s *summary) appendShared(b []byte) []byte {
 	return b
 }
 
-// readShared reads and validates batches that are all in one shared segment.
-//
-// Once retention has dropped f, the segment may be trimmed or reused at any moment, and the bytes may then belong to
-// another partition. But the segment is freed only after f has been removed from the log's list of files. If the list
-// still contains f after the read, the bytes that were read belonged to f.
-func (l *Log) readShared(f *file, h reader, items []*item) ([][]byte, error) {
-	if l.opt.Shared == nil {
-		return nil, errNotShared
-	}
-	extents, bytes := make([]wal.Extent, len(items)), int64(0)
-	for i, it := range items {
-		extents[i], bytes = wal.Extent{Pos: it.pos, Bytes: it.bytes}, bytes+it.bytes
-	}
-	if !h.onDisk && bytes < int64(len(items))*cachedBatchBytes {
-		if out := l.readCached(h, items, extents); out != nil && !l.dropped(f) {
-			return out, nil
-		}
-	}
-	pieces, err := l.sharedView(h).ReadShared(items[0].segment, extents)
-	if l.dropped(f) {
-		return nil, ErrCompacted
-	}
-	if damage := (*wal.DamageError)(nil); errors.As(err, &damage) {
-		corrupt := items[0].corrupt(damage.File, damage.Pos, damage.Reason)
-		corrupt.BadSector = damage.BadSector
-		return nil, corrupt
-	} else if err != nil {
-		return nil, err
-	}
-	out := make([][]byte, len(items))
-	for i, p := range pieces {
-		if what := items[i].check(p.Data); what != "" {
-			return nil, items[i].corrupt(p.File, p.Pos, what)
-		}
-		out[i] = p.Data
-	}
-	return out, nil
-}
-
-// cachedBatchBytes is the mean size below which batches are read through the page cache, so that the readers of several
-// partitions share the disk's operations.
-const cachedBatchBytes = 12 << 10
-
-// readCached returns the validated batches, or nil after any failure.
-func (l *Log) readCached(h reader, items []*item, extents []wal.Extent) [][]byte {
-	out := make([][]byte, 0, len(items))
-	_ = l.sharedView(h).ReadSharedInto(items[0].segment, extents, nil, func(n int) []byte { return make([]byte, n) },
-		func(batch []byte) error {
-			if items[len(out)].check(batch) != "" {
-				return ErrCorrupt
-			}
-			out = append(out, batch)
-			return nil
-		})
-	if len(out) < len(items) {
-		return nil
-	}
-	return out
-}
-
 func (l *Log) sharedView(h reader) wal.View { return l.opt.Shared.log.View(h.class, l.owner) }
 
 // dropped reports whether f has left the log's list of files.
