@@ -1,15 +1,19 @@
 // Package engine assembles a broker. Open creates the parts of one node and connects them, and Close stops them in
-// reverse order. The package has no flags and no measuring code, and leaves all decisions to its parts:
+// reverse order. The package has no flags and no measuring code, and it decides only what spans its parts, such as
+// the budgets for memory, disk space and producers. These are the parts:
 //
 //	internal/lifecycle    the phase of the node, and the goroutines of its loops
 //	internal/datadir      the data directory and meta.json
+//	internal/health       the view of each node's health
 //	internal/peers        the connections to the other nodes
 //	internal/metastore    the local replica of the metadata, and changes to the metadata
 //	internal/membership   joining, rejoining, forced recovery, and upgrades of the feature level
 //	internal/controller   fencing and rebalancing
 //	internal/leadership   in-sync replicas, leadership transfers, reassignments, and the graceful stop
 //	internal/reconcile    opens and deletes the replicas that the metadata places on the node
+//	internal/repair       the scrub, and the repair of damaged data
 //	internal/backend      answers the Kafka server's requests about topics, configs and groups
+//	internal/checksum     compares the replicas of a partition
 //	internal/diagnosis    derives the health of the cluster from the reports of the nodes
 //	internal/adminhttp    the HTTP pages
 //
@@ -17,7 +21,8 @@
 // multiraft, store and wal. Package dyno/engine/internal/hosting combines the data path into one partition replica.
 // Package dyno/engine/internal/reclaim has retention and the offloader, which moves old data out of the WAL.
 //
-// The caller formats an empty directory once, calls Open, watches Node.Failed, and calls Node.Close.
+// The caller formats an empty directory once, calls Open, watches Node.Failed, and calls Node.Close. The example
+// embeds a broker in a test.
 //
 // # Invariants
 //
@@ -30,8 +35,8 @@
 //
 // Each goroutine has an owner whose Close waits for it. The number of goroutines depends on the numbers of workers,
 // peers and connections. Partitions add no goroutines, unless they store consumer groups. Each part documents its
-// goroutines. This package starts five goroutines, which run retention, watch the wall clock, trim an idle node's
-// memory, fail the node when the WAL or Raft has failed, and log startup progress.
+// goroutines. This package starts one goroutine for each periodic task, such as retention, compaction and the check of
+// the wall clock. Another goroutine fails the node when the WAL or Raft has failed.
 //
 // # Design
 //
@@ -39,9 +44,9 @@
 // rate, 512 partitions need fewer syncs than 8 partitions (result 20261220.03-partitions-part). The price is that a
 // partition's small batches are scattered over segments that all partitions share, until the node has sorted them.
 //
-// A batch stays in one buffer from the socket to the disk, and becomes one Raft entry. Joining small batches into
-// larger entries would need a copy and a second index. Small batches already share a Raft proposal, an append and a
-// sync.
+// A batch becomes one Raft entry, and is passed by reference from the socket to the WAL's flusher, which copies it into
+// a frame. Joining small batches into larger entries would need another copy and a second index. Small batches already
+// share a Raft proposal, an append and a sync.
 //
 // Short measurements on two shared cores showed no gain from any of these changes: a client linger of up to 1 ms,
 // GOMAXPROCS above the number of cores, shorter scheduler slices, delaying a commit index until the next message to the

@@ -11,13 +11,17 @@
 //   - Rebalance: a node asks the controller to plan a rebalance and, unless it is a dry run, to start the rebalance.
 //   - Sizes: the controller asks a node for the sizes of its replicas and its free disk space, as input to a plan.
 //   - Report: a node asks another node for its state, in order to show the health of the cluster.
+//   - Lags: a node asks another node for the lag of the consumer groups that the other node coordinates.
 //   - Lose: a node forwards an operator's request to recover from the permanent loss of nodes. The response lists the
 //     data that may be lost.
 //   - Outline: a node that restores a replica's record batches from a backup asks another replica for the remaining
 //     contents of the log.
+//   - Copy: a node that repairs damaged data asks another replica for its copies of entries.
+//   - Transact: a partition's leader verifies a transaction with the coordinator, or the coordinator sends the
+//     transaction's markers to a leader.
 //
 // The package only transports requests. The Node interface, which package engine implements, handles them. Bodies are
-// JSON, because calls are rare and a packet capture should be readable.
+// JSON, so that a packet capture is readable. Only Transact is frequent: a transaction that spans nodes calls it.
 //
 // Nodes of different versions call each other during an upgrade. A caller therefore recognises an Error by its Kind and
 // Code, never by its Text.
