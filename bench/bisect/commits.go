@@ -37,7 +37,7 @@ type Config struct {
 	Metric string // the metric to bisect on; default: the first metric that regressed in Head
 	Micro  bool   // use the single-process microbenchmark instead of brokers
 	Config string // file with broker settings, as in compare.Request; implies byTime
-	Blocks int    // initial number of benchmark blocks, of four long runs each; by default sequential, or 12 with Micro
+	Blocks int    // initial number of blocks of long runs; 0 selects the default comparison, or 12 with Micro
 	Limits paired.Limits
 	// Project is the file that describes a broker other than dyno, as in compare.Request. It implies byTime.
 	Project string

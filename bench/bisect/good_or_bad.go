@@ -20,7 +20,7 @@ import (
 
 // judgeByTime benchmarks the commit against the base commit on the given metric.
 func judgeByTime(ctx context.Context, b *bisection, c build.Commit, metric string, effort int) (Judged, error) {
-	var looks []int // none selects the sequential comparison
+	var looks []int // none selects the default comparison
 	if b.cfg.Blocks > 0 {
 		looks = []int{b.cfg.Blocks << effort}
 	}

@@ -3,7 +3,7 @@
 // starts no goroutine, so the same rule and evidence always produce the same decision.
 //
 //	Judge          the timing gate, which compares benchmark measurements:
-//	               verdict_timing_default.go decides after each block (make bench BASE=); see Sequential
+//	               verdict_timing_default.go decides after each block (the default comparison); see Sequential
 //	               verdict_latency_tails.go adds the tests for stalls and for the pooled p99
 //	               verdict_totals.go adds the tests of the sum of all runs, and of the starts of the brokers
 //	               verdict_timing_long.go decides after fixed numbers of blocks (--long, --micro), and defines Judge
@@ -11,12 +11,23 @@
 //	JudgeCounters  verdict_counters.go: the counter gate, which compares the exact counts of a replay
 //	Report         report.go, render_table_markdown.go and render_junit.go: the output of both gates
 //
+// # Thresholds
+//
+// Each check of `dyno gate` has its own thresholds:
+//
+//	counters  verdict_counters.go; bench/counters/counters.go has the tolerances for allocations
+//	latency   bench/internal/simtime/probe/wire/thresholds.go
+//	time      bench/internal/anybroker/thresholds.go, which also serves `dyno compare`
+//
 // # Terms
 //
-// A run measures one commit in fresh processes with fresh data. A block is four runs, two of base (A) and two of head
-// (B), in the order ABBA or BAAB. Both binaries are relinked for each block with a new random link order. An A/A block
-// compares base with itself. A run is invalid if it produced no usable measurement, for example because the load
-// generator fell behind its schedule.
+// A run is one measurement of one commit. A block is four runs, two of base (A) and two of head (B), in the order ABBA
+// or BAAB. An A/A block compares base with itself. A run is invalid if it produced no usable measurement, for example
+// because the load generator fell behind its schedule.
+//
+// A start relinks both binaries with a new random link order, and gives them fresh processes and data. The default
+// comparison has a sequential rule, and one start serves 12 of its blocks (Sequential.PerStart). With --long and
+// --micro, each block has its own start.
 //
 // A block of runs can take several attempts. An attempt is accepted if it is used in the analysis, and rejected
 // otherwise. A metric is called bounded if the upper confidence bound of its regression is below Metric.Bound. A metric

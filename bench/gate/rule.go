@@ -61,8 +61,11 @@ type Rule struct {
 	Sequential *Sequential `json:"sequential,omitempty"`
 }
 
-// Default returns the decision rule that dyno's gate uses. The simulations in this package's tests measure its error
-// rates.
+// Default returns the rule for fixed numbers of blocks, on which --long and --micro are based. The default comparison
+// uses SequentialRule. The simulations in this package's tests measure the error rates of both rules.
+//
+// The commands replace the rule's Metrics, so the thresholds here do not decide CI's verdict. The thresholds of all
+// timed comparisons are in bench/internal/anybroker/thresholds.go.
 func Default() Rule {
 	return Rule{
 		Metrics: []Metric{
@@ -83,9 +86,8 @@ func Default() Rule {
 	}
 }
 
-// Sustained returns the metric for throughput after the WAL has reached its size budget. Callers add the metric to the
-// default rule if both commits support that measurement. The metric tolerates larger changes than burst throughput
-// does, because the speed of a saturated disk varies more than CPU time does.
+// Sustained returns the metric of --long for throughput after the WAL has reached its size budget. The metric tolerates
+// larger changes than burst throughput does, because the speed of a saturated disk varies more than CPU time does.
 func Sustained() Metric {
 	return Metric{Name: "sustained_records_per_s", Higher: true, Effect: 0.10, Bound: 0.25}
 }

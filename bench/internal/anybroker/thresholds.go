@@ -17,12 +17,14 @@ const (
 type Form int
 
 const (
-	// Short runs share their processes, and so see only a few link orders. Their p99 is noisy too.
+	// Short runs share their processes, and so see only a few link orders. Their p99 is noisy too. The default
+	// comparison has such runs.
 	Short Form = iota
 	// Long runs of another broker or of a cluster can keep a few percent of luck in every block, because dyno can
 	// neither relink that broker nor move a cluster to other hardware.
 	Long
-	// Relinked runs have new binaries and fresh processes in each block.
+	// Relinked runs have new binaries and fresh processes in each block. dyno's commits have such runs with --long and
+	// with --micro, which CI uses.
 	Relinked
 )
 

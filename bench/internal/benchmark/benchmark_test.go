@@ -49,7 +49,7 @@ func open(t *testing.T, way string) *lab.Lab {
 
 // macro returns the benchmark with a short window. The test stops its brokers at the end.
 func macro(t *testing.T, l *lab.Lab, c benchmark.MacroConfig) *benchmark.Macro {
-	c.Warmup, c.Window = 200*time.Millisecond, benchmark.QuickWindow
+	c.Warmup, c.Window = 200*time.Millisecond, benchmark.DefaultWindow
 	m := benchmark.NewMacro(l, c)
 	t.Cleanup(func() {
 		if err := m.Stop(); err != nil {

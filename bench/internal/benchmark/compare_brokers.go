@@ -39,12 +39,12 @@ type Macro struct {
 }
 
 const (
-	// QuickBlock is the duration of a block of the default form on two cores, with the window QuickWindow.
-	// QuickOverhead is each block's share of the time to relink, restart and warm up the brokers.
-	QuickBlock, QuickWindow, QuickOverhead = 5 * time.Second, 500 * time.Millisecond, 3 * time.Second
-	// QuickLuck is the gate.Sequential.Luck of dyno's brokers, which is 2 % for most metrics. The 21 starts in
+	// DefaultBlock is the duration of a block of the default comparison on two cores, with the window DefaultWindow.
+	// DefaultOverhead is each block's share of the time to relink, restart and warm up the brokers.
+	DefaultBlock, DefaultWindow, DefaultOverhead = 5 * time.Second, 500 * time.Millisecond, 3 * time.Second
+	// DefaultLuck is the gate.Sequential.Luck of dyno's brokers, which is 2 % for most metrics. The 21 starts in
 	// results/trial-blocks.jsonl differ by at most 1.2 % beyond the noise of their blocks.
-	QuickLuck = 0.2
+	DefaultLuck = 0.2
 
 	// LongBlock is the duration of a block of the long form on two cores. A comparison takes LongBlocks blocks, or
 	// LongBlocksMax on a noisy machine.

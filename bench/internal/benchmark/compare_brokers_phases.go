@@ -253,7 +253,7 @@ func (m *Macro) paced(ctx context.Context, p *phase, r *macroRun) (int64, error)
 	return got.Acked, nil
 }
 
-// sampleEvery is the number of blocks between two blocks that read the brokers' metrics in the default form.
+// sampleEvery is the number of blocks between two blocks that read the brokers' metrics in the default comparison.
 const sampleEvery = 12
 
 // produceSampled is like produce. In some blocks, it also returns a window with a sample on each side of the load.

@@ -79,7 +79,7 @@ type Comparison struct {
 	// again if the comparison resumes after an interruption.
 	Begun func(*conclusion.Verdict) error
 
-	// Effort doubles the least and the most measurements of a sequential comparison this many times.
+	// Effort doubles the least and the most measurements of the default comparison this many times.
 	Effort int
 
 	// Tests set these fields to override the package to build, the benchmark and the decision rule.
@@ -110,8 +110,8 @@ func (c *Comparison) prepare() (err error) {
 	c.Repo = cmp.Or(c.Repo, ".")
 	shortest := lab.WindowMin
 	if c.Long = c.Long || c.Benchmark != nil; c.Sequential() {
-		c.Warmup, c.Window = cmp.Or(c.Warmup, time.Second), cmp.Or(c.Window, benchmark.QuickWindow)
-		shortest = benchmark.QuickWindow / 2
+		c.Warmup, c.Window = cmp.Or(c.Warmup, time.Second), cmp.Or(c.Window, benchmark.DefaultWindow)
+		shortest = benchmark.DefaultWindow / 2
 	}
 	c.Warmup = cmp.Or(c.Warmup, 3*time.Second) // the brokers' CPU usage is stable after this time
 	c.Window = cmp.Or(c.Window, 4*time.Second)
@@ -142,7 +142,8 @@ func (c *Comparison) prepare() (err error) {
 	return err
 }
 
-// Sequential reports whether the comparison keeps its brokers running and stops as soon as the verdict is clear.
+// Sequential reports whether this is the default comparison, whose rule is sequential: the brokers keep running, and
+// the comparison stops as soon as the verdict is clear.
 func (c *Comparison) Sequential() bool {
 	return !c.Long && !c.Micro && len(c.Looks) == 0 && c.Nulls == 0
 }
@@ -183,11 +184,11 @@ func ReadSettings(file string) (string, error) {
 // rule returns the benchmark's decision rule, restricted to the requested metric and block counts. Error: ErrUsage.
 func (c *Comparison) rule() (gate.Rule, error) {
 	if c.Sequential() {
-		block := benchmark.QuickBlock + 2*(c.Window-benchmark.QuickWindow)
+		block := benchmark.DefaultBlock + 2*(c.Window-benchmark.DefaultWindow)
 		r := gate.SequentialRule(c.Benchmark(nil).Metrics(), block.Seconds(), true)
 		// The rest of ten minutes is left for building both commits, and for profiling them after a late FAIL.
 		r.Sequential.Narrows, r.Sequential.LinkSeconds, r.Sequential.Seconds = true, 8, 470
-		r.Sequential.Luck, r.Sequential.Patience = benchmark.QuickLuck, 32
+		r.Sequential.Luck, r.Sequential.Patience = benchmark.DefaultLuck, 32
 		return c.restrict(r)
 	}
 	r := gate.Default()
@@ -364,7 +365,7 @@ func (c *Comparison) minutes(blocks int) int {
 	if c.Micro {
 		block = benchmark.MicroBlock
 	} else if c.Sequential() {
-		block = benchmark.QuickBlock + benchmark.QuickOverhead + 2*(c.Window-benchmark.QuickWindow)
+		block = benchmark.DefaultBlock + benchmark.DefaultOverhead + 2*(c.Window-benchmark.DefaultWindow)
 	}
 	return int(math.Ceil((time.Duration(blocks) * block).Minutes()))
 }

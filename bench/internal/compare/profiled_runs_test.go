@@ -197,7 +197,7 @@ func TestLongProfiledRuns(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	m := benchmark.NewMacro(l, benchmark.MacroConfig{Warmup: time.Second, Window: benchmark.QuickWindow})
+	m := benchmark.NewMacro(l, benchmark.MacroConfig{Warmup: time.Second, Window: benchmark.DefaultWindow})
 	defer m.Stop()
 	for _, metric := range []string{benchmark.ValueP99, benchmark.ValueConsumeCPU, benchmark.ValueSaturated} {
 		phase, dir, taking := m.Phase(metric), "0", &benchmark.Profiling{Metric: metric, Into: t.TempDir(), Seconds: 1}

@@ -86,7 +86,8 @@ func buildSecurity(cfg lab.ExperimentConfig) lab.Experiment {
 	return p.E
 }
 
-// shortLoad returns a workload that is short enough for all rows of the security experiment to fit into 18 minutes.
+// shortLoad returns a workload that is short enough for all scenarios of the security experiment to fit into 18
+// minutes.
 func (p *sustainedPlan) shortLoad(setup scenario.Setup, list ...scenario.Client) scenario.Sustained {
 	s := p.load(setup, time.Minute, list...)
 	s.Reread = 100 * time.Millisecond
@@ -97,7 +98,7 @@ func (p *sustainedPlan) shortLoad(setup scenario.Setup, list ...scenario.Client)
 	return s
 }
 
-// quota adds the row for quotas. The row uses one node, because a quota applies to each node separately.
+// quota adds the scenario for quotas. The scenario uses one node, because a quota applies to each node separately.
 func (p *sustainedPlan) quota() {
 	const limit, rate = 10e6, 10_000 // the quota in bytes/s, and the second user's records/s
 	setup := eightPartitions(1)

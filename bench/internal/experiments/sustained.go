@@ -34,7 +34,7 @@ const (
 
 	defaultBudget = 4 * gib // dyno's default WAL budget
 	// rawShare is a fraction of the disk's raw write rate. If dyno's payload rate reaches this fraction, the throughput
-	// target of a row with large batches is met regardless of Kafka's rate.
+	// target of a scenario with large batches is met regardless of Kafka's rate.
 	rawShare = 0.9
 
 	longRow, shortRow = 10 * time.Minute, 3 * time.Minute
@@ -60,7 +60,7 @@ var fiftyClients = []scenario.Client{
 	{Producers: 50, Buffered: 4096, Linger: 100 * time.Millisecond},
 }
 
-// comparison is one row of the experiment's table. It saturates dyno and Kafka with the same topic settings.
+// comparison is one scenario. It saturates dyno and Kafka with the same topic settings.
 type comparison struct {
 	name, title string
 	setup       scenario.Setup
@@ -93,11 +93,11 @@ var comparisons = []comparison{
 		shortRow, clients, 2},
 }
 
-// sustainedPlan builds the sustained experiment. Configurations that are compared with each other form a row of the
-// result table. They share a name prefix and run consecutively.
+// sustainedPlan builds the sustained experiment. Configurations that are compared with each other form a scenario,
+// which is one row of the result table. They share a name prefix and run consecutively.
 type sustainedPlan struct{ scenario.Plan }
 
-// newSustainedPlan returns a plan without rows.
+// newSustainedPlan returns a plan without scenarios.
 func newSustainedPlan(cfg lab.ExperimentConfig) *sustainedPlan {
 	p := &sustainedPlan{scenario.Plan{Cfg: cfg, E: lab.Experiment{Long: true, Peers: []string{"kafka"},
 		Alternatives: map[string]conclusion.Goal{}, Derive: describeLoads}}}
@@ -130,8 +130,8 @@ func buildSustained(cfg lab.ExperimentConfig) lab.Experiment {
 	return p.E
 }
 
-// load returns the workload for one row of the result table. It applies the user's --duration, and scales the workload
-// down for a quick run. The argument duration is 0 if the workload ends as soon as its measurements are complete.
+// load returns the workload for one scenario. It applies the user's --duration, and scales the workload down for a
+// quick run. The argument duration is 0 if the workload ends as soon as its measurements are complete.
 func (p *sustainedPlan) load(setup scenario.Setup, duration time.Duration, list ...scenario.Client) scenario.Sustained {
 	s := scenario.Sustained{Setup: setup, Clients: list, Timing: scenario.Timing{Duration: duration,
 		Settle: 10 * time.Second, SteadyMin: 30 * time.Second, First: 10 * time.Second, Last: time.Minute,
@@ -161,8 +161,8 @@ func (p *sustainedPlan) scaled(full int64) int64 {
 	return full
 }
 
-// add adds a configuration to a row of the result table. storedBytes is the disk space that the configuration needs in
-// addition to its retention-limited topic.
+// add adds a configuration to a scenario. storedBytes is the disk space that the configuration needs in addition to its
+// retention-limited topic.
 func (p *sustainedPlan) add(row, name string, s scenario.Sustained, storedBytes int64,
 	measure func(context.Context, *lab.CellEnv) error) *lab.Cell {
 	// A node needs room for the retained records and for one extra segment file per partition. It also needs room for

@@ -12,10 +12,10 @@ import (
 	"dyno/bench/record"
 )
 
-// This file adds the rows of the sustained experiment that compare dyno with an earlier dyno binary, called the base.
-// Their targets are those for the base b6b370f.
+// This file adds the scenarios of the sustained experiment that compare dyno with an earlier dyno binary, called the
+// base. Their targets are those for the base b6b370f.
 
-// systemBase is the name of the base in configurations, and also of the set of these rows.
+// systemBase is the name of the base in configurations, and also of the set of these scenarios.
 const systemBase = "base"
 
 var sparseAgainstBase = everydayRow{name: "sparse-cpu", title: "200 records/s on 2,000 partitions", set: systemBase,
@@ -35,7 +35,7 @@ func checkBase(e *lab.Experiment, cfg lab.ExperimentConfig) error {
 	return nil
 }
 
-// againstBase adds the rows and their targets.
+// againstBase adds the scenarios and their targets.
 func (p *sustainedPlan) againstBase() {
 	source := record.SourceOf(p.Cfg.BaseDyno)
 	if source.Dirty {
@@ -50,7 +50,8 @@ func (p *sustainedPlan) againstBase() {
 	p.halfLoad()
 }
 
-// halfLoad adds the row that runs both binaries at half of the base's sustained rate, on the cluster of make bench.
+// halfLoad adds the scenario that runs both binaries at half of the base's sustained rate, on the cluster of make
+// bench.
 func (p *sustainedPlan) halfLoad() {
 	const row, title = "half-load", "half of the base's sustained rate"
 	setup := eightPartitions(3)

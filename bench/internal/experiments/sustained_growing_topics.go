@@ -12,14 +12,14 @@ import (
 	"dyno/bench/internal/scenario"
 )
 
-// This file adds the rows of the sustained experiment whose topics grow. Without retention, they can use Kafka's
+// This file adds the scenarios of the sustained experiment whose topics grow. Without retention, they can use Kafka's
 // default segment size with any number of partitions.
 
 // javaDefaults has the defaults of the Java producer of Kafka 4: buffer.memory, linger.ms and batch.size.
 var javaDefaults = scenario.Client{Producers: 1, Buffered: 32 * conclusion.Mib / conclusion.Kib,
 	Linger: 5 * time.Millisecond, BatchBytes: 16 * conclusion.Kib}
 
-// everydayRow is a row of the result table. Rows with the same nodes and memory share a cluster.
+// everydayRow is a scenario. Scenarios with the same nodes and memory share a cluster.
 type everydayRow struct {
 	name, title       string
 	set               string // default "everyday"
@@ -53,9 +53,10 @@ var (
 	noReads     = everydayTarget{name: "disk reads by Raft workers", measure: "worker_reads"}
 )
 
-// everydayRows lists the rows in the order in which they run. The row growing is first, because dyno would reuse the
-// WAL segments of an earlier row's deleted topic. The row sparse-partitions is last on its cluster, because its topic
-// is slow to delete. The set "saturated" uses the client settings that won the trials of the rows in comparisons.
+// everydayRows lists the scenarios in the order in which they run. The scenario growing is first, because dyno would
+// reuse the WAL segments of an earlier scenario's deleted topic. The scenario sparse-partitions is last on its cluster,
+// because its topic is slow to delete. The set "saturated" uses the client settings that won the trials of the
+// scenarios in comparisons.
 var everydayRows = []everydayRow{
 	{name: "growing", title: "30 MB/s in batches of 16 KiB", load: scenario.Everyday.Paced,
 		client: javaDefaults, rate: 29_300, targets: []everydayTarget{writtenOnce}},
@@ -150,10 +151,10 @@ func (p *sustainedPlan) everyday() {
 	}
 }
 
-// addEveryday adds the configuration of one system to a row.
+// addEveryday adds the configuration of one system to a scenario.
 func (p *sustainedPlan) addEveryday(row everydayRow, system string, fixtures map[scenario.Setup]*lab.Fixture) {
 	base := p.everydayLoad(everydayRow{nodes: row.nodes, memoryBytes: row.memoryBytes, client: javaDefaults}, system)
-	if row.set == systemBase { // These rows read no backlog.
+	if row.set == systemBase { // These scenarios read no backlog.
 		base.BacklogBytes /= 100
 	}
 	if fixtures[base.Setup] == nil {
@@ -173,7 +174,8 @@ func (p *sustainedPlan) addEveryday(row everydayRow, system string, fixtures map
 	c.DiskNeed = grown + int64(e.Nodes)*(e.BacklogBytes+3*e.BudgetBytes) + gib
 }
 
-// everydayLoad returns the load of a row. The WAL budget is the smallest that gets WAL segments of the default size.
+// everydayLoad returns the load of a scenario. The WAL budget is the smallest that gets WAL segments of the default
+// size.
 func (p *sustainedPlan) everydayLoad(row everydayRow, system string) scenario.Everyday {
 	setup := scenario.Setup{Kafka: system == "kafka", Nodes: cmp.Or(row.nodes, 3), Keyed: row.keyed, Growing: true,
 		Partitions: cmp.Or(row.partitions, 12), RecordBytes: conclusion.Kib, BudgetBytes: gib / 2, SegmentBytes: gib,

@@ -48,7 +48,7 @@ func Record(ctx context.Context, opt lab.Options, cfg compare.Comparison, root s
 		return nil, err // Fail before spending time on the measurement.
 	}
 	cfg.Attribute, cfg.WorkingTree = compare.AttributeNever, false
-	cfg.Long = !cfg.Micro // the history looks for changes that are too small for the sequential comparison
+	cfg.Long = !cfg.Micro // the history looks for changes that are too small for the default comparison
 	v, err := compare.Run(ctx, opt, cfg)
 	if err != nil {
 		return nil, err

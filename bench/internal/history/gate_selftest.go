@@ -249,7 +249,7 @@ func WriteTrials(w io.Writer, lines []TrialLine) error {
 func (c *TrialCount) kindCells() string {
 	check := gate.CheckName(c.Lane)
 	if c.Sequential {
-		check += ", sequential"
+		check += ", default"
 	}
 	return fmt.Sprintf("%s\t%s\t%s", check, cmp.Or(c.Metric, "all"), cmp.Or(c.Mutant, "none (A/A)"))
 }

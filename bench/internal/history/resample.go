@@ -153,7 +153,7 @@ func factors(rule gate.Rule, worse map[string]float64) map[string]float64 {
 // ResampleTrials simulates count comparisons from a benchmark's recorded A/A measurements, and prints how often each
 // verdict occurred. It first simulates identical binaries. It then simulates a regression of each metric, with the
 // relative size given by the argument worse. Each comparison takes about 50 ms. The argument taken is passed to
-// readBlocks. Brokers are simulated in the form, sequential or long, of their latest trial. Error: ErrTrials.
+// readBlocks. Brokers are simulated in the form, default or long, of their latest trial. Error: ErrTrials.
 func ResampleTrials(ctx context.Context, w io.Writer, root string, micro bool, taken, worse float64, count int) error {
 	rule, check, err := compare.Comparison{Request: compare.Request{Base: "base", Micro: micro}}.Rule()
 	if err != nil {
@@ -188,7 +188,7 @@ func ResampleTrials(ctx context.Context, w io.Writer, root string, micro bool, t
 	})
 }
 
-// likeLatest keeps the blocks that have the form of the last block and, in the sequential form, its workload.
+// likeLatest keeps the blocks that have the form of the last block and, for the default comparison, its workload.
 func likeLatest(blocks []trialBlock) []trialBlock {
 	if len(blocks) == 0 {
 		return nil

@@ -106,7 +106,8 @@ type ExperimentConfig struct {
 	Dyno        []string // dyno binary and leading arguments; required if a configuration starts a cluster
 	Seed        uint64   // seed for the run order and the payloads; default 1
 
-	// BaseDyno is an earlier dyno binary. If it is set, the sustained experiment has further rows that compare with it.
+	// BaseDyno is an earlier dyno binary. If it is set, the sustained experiment has further scenarios that compare
+	// with it.
 	BaseDyno string
 	// Duration overrides the length of each load in an experiment that has Long set. If it is 0, the experiment's own
 	// lengths apply.

@@ -24,7 +24,7 @@ const (
 	planAttempts = 3
 )
 
-// Upgrade raises the cluster feature level, and prints the response.
+// Upgrade raises the cluster level, and prints the response.
 func (c *Client) Upgrade(ctx context.Context) error {
 	return c.relay(ctx, http.MethodPost, "/cluster/upgrade", nil)
 }
