@@ -82,6 +82,7 @@ for target in $targets; do
 		debian "$arch"
 	else # macOS has only the commands that need no broker, so delete the other man pages
 		find "$os-$arch/share/man" -type f ! -name dyno-load.1 ! -name dyno-report.1 ! -name dyno-version.1 \
+			! -name dyno-workload.1 ! -name dyno-load-examples.1 ! -name dyno-results.1 ! -name dyno-exit-codes.1 \
 			! -name dyno-agent.1 ! -name dyno-unpack.1 ! -name dyno-learn.1 ! -name 'dyno-topic*.1' ! -name 'dyno-group*.1' \
 			! -name 'dyno-user*.1' ! -name 'dyno-acl*.1' ! -name 'dyno-quota*.1' -delete
 	fi

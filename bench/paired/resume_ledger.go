@@ -184,8 +184,8 @@ func (l *Ledger) resume(where string, old []byte, want Header, force bool) error
 		note := fmt.Sprintf("started on another machine (%s) than the current one (%s)", kept.Header.Fingerprint,
 			want.Fingerprint)
 		if !force {
-			return fmt.Errorf("%w: %s was %s: remove it to start over, or resume it with --force", ErrOther, where,
-				note)
+			return fmt.Errorf("%w: %s was %s: remove it to start over, or resume it with --allow-other-machine "+
+				"(or --force)", ErrOther, where, note)
 		}
 		l.Lines = append(l.Lines, Line{Note: note})
 		l.Header.Fingerprint = want.Fingerprint

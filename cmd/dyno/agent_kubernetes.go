@@ -22,7 +22,7 @@ import (
 func (fl *agentFlags) job(cmd *cobra.Command, samples *loadgen.Samples) *fleet.Job {
 	job := &fleet.Job{Name: fl.name, Image: fl.image, Command: cmd.Name(), Account: fl.account, Agents: fl.count,
 		Timeout: fl.timeout, Files: map[string]string{},
-		Out: cmp.Or(flagValue(cmd, "out"), flagValue(cmd, "results"), cmd.Name()+"-result")}
+		Out: cmp.Or(flagValue(cmd, "out"), cmd.Name()+"-result")}
 	if file := flagValue(cmd, "workload"); file != "" {
 		job.Files[file] = file
 	}

@@ -25,7 +25,7 @@ const bisectLong = `Find the commit that caused a regression between --base, whi
 
 The search first looks for a counter that increased, which takes a build and a few seconds per commit. It then looks
 for a latency that rose in simulated time, which takes about as long once the metric is known.
-If neither rose, it compares speed, which takes 3 to 10 minutes per commit.
+If neither rose, it runs dyno compare for each commit that it tests.
 Each step halves the range, so 100 commits need about seven steps. The working tree is not modified. A commit
 that does not build is skipped. An inconclusive comparison is repeated up to two times, each time with twice the runs.
 In the repository of another broker or proxy, the search compares speed as dyno.yaml describes; see dyno init --help.

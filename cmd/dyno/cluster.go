@@ -29,7 +29,7 @@ Exit codes: 0 success, 1 replicas differ, 64 usage error, 69 the request failed 
   dyno cluster verify --topic t
   dyno cluster add-node --node 4
   dyno cluster rebalance --dry-run
-  dyno cluster move --topic t --partition 0 --nodes 2,3,4
+  dyno cluster move --topic t --partition 0 --node-ids 2,3,4
   dyno cluster move --topic t --partition 0 --cancel
   dyno cluster transfer --topic t --partition 0
   dyno cluster upgrade`,
@@ -123,7 +123,7 @@ func newClusterMove(c *clusterctl.Client) *cobra.Command {
 	var nodes []string
 	var cancel bool
 	cmd := partitionCommand(&cobra.Command{
-		Use:   "move --topic T --partition N --nodes 1,2,3 | --cancel",
+		Use:   "move --topic T --partition N --node-ids 1,2,3 | --cancel",
 		Short: "Reassign a partition to the given nodes, the preferred leader first",
 		Long: `Reassign a partition to the given nodes. The first node is the preferred leader. The command returns once
 the move is recorded; dyno cluster status shows the moves in progress. A new replica receives the whole log before it
@@ -180,7 +180,7 @@ func newClusterUpgrade(c *clusterctl.Client) *cobra.Command {
 	return &cobra.Command{
 		Use:   "upgrade",
 		Short: "Finish an upgrade: enable features that older versions cannot read",
-		Long: `Raise the cluster's level to the level of this dyno, after every node has been upgraded. The nodes may
+		Long: `Raise the cluster level to the level of this dyno, after every node has been upgraded. The nodes may
 then write data that older versions cannot read, so a downgrade is no longer possible. The command fails, and names the
 node, if a node is down or runs an older version. dyno cluster status shows the level.`,
 		Example: "  dyno cluster upgrade --admin 127.0.0.1:9292",

@@ -4,15 +4,17 @@ package main
 
 import "github.com/spf13/cobra"
 
-// subcommands lists the constructors of the subcommands, in the order of the help text.
-var subcommands = []func() *cobra.Command{
-	newBenchCommand, newHistoryCommand, newBisectCommand, newCompareCommand, newGateCommand, newInitCommand,
-	newTrialsCommand,
-	newExperimentCommand, newLoadCommand, newLearnCommand, newMaxrateCommand, newReplayCommand, newReportCommand,
-	newAgentCommand, newUnpackCommand,
-	newTopicCommand, newGroupCommand, newUserCommand, newACLCommand, newQuotaCommand,
-	newUpCommand, newFormatCommand, newServeCommand, newClusterCommand, newBackupCommand,
-	newRestoreCommand, newWALCommand,
+// subcommands returns the commands of this platform. commandGroups orders them.
+func subcommands() []*cobra.Command {
+	return []*cobra.Command{
+		newCompareCommand(), newLoadCommand(), newGateCommand(), newReplayCommand(),
+		newBenchCommand(), newMaxrateCommand(), newLearnCommand(), newExperimentCommand(), newReportCommand(),
+		newBisectCommand(), newHistoryCommand(), newTrialsCommand(), newInitCommand(),
+		newAgentCommand(), newUnpackCommand(),
+		newUpCommand(), newFormatCommand(), newServeCommand(), newClusterCommand(), newBackupCommand(),
+		newRestoreCommand(), newWALCommand(),
+		newTopicCommand(), newGroupCommand(), newUserCommand(), newACLCommand(), newQuotaCommand(),
+	}
 }
 
 // noResults is the output of `dyno report` if there are no results.

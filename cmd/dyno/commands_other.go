@@ -4,10 +4,12 @@ package main
 
 import "github.com/spf13/cobra"
 
-// subcommands lists the commands that need no broker. Brokers, and the benchmarks that start them, run only on Linux.
-var subcommands = []func() *cobra.Command{
-	newLoadCommand, newLearnCommand, newReportCommand, newAgentCommand, newUnpackCommand, newTopicCommand,
-	newGroupCommand, newUserCommand, newACLCommand, newQuotaCommand,
+// subcommands returns the commands that need no broker. Brokers, and the benchmarks that start them, run only on Linux.
+func subcommands() []*cobra.Command {
+	return []*cobra.Command{
+		newLoadCommand(), newLearnCommand(), newReportCommand(), newAgentCommand(), newUnpackCommand(),
+		newTopicCommand(), newGroupCommand(), newUserCommand(), newACLCommand(), newQuotaCommand(),
+	}
 }
 
 // noResults is the output of `dyno report` if there are no results.

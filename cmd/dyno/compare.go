@@ -18,36 +18,26 @@ import (
 	"github.com/spf13/cobra"
 )
 
-const compareLong = `Decide whether one commit, running cluster or image is slower than another.
+const compareLong = `Decide whether one commit, running cluster or image is slower than another. The output says how
+much worse each metric is, and ends with the verdict. A block is two runs of each side in random order, and blocks are
+measured until the verdict is clear. docs/methods.md describes the method.
 
-With --base, two commits of dyno are built and run in random order.
-Each run loads three brokers, both before and after their WAL reaches its size limit. With --micro, each run executes
-microbenchmarks instead. A block is two runs of each commit, and a verdict needs at least ten blocks.
+Two commits (--base, docs/compare.md): the default comparison loads three brokers of each commit, before and after their
+WAL reaches its size limit. After a FAIL, profiled runs name the functions that became slower. Without --head, the head
+is the working tree, which stays unchanged. --record accepts no uncommitted changes. After Ctrl-C, the same command
+resumes. For the commits of another broker or proxy, see dyno init --help.
 
-Without --head, the head is the working tree with its uncommitted changes, which --record does not accept. The index
-and the files stay as they are. --head HEAD ignores the changes.
+  comparison  finds a regression of  on two cores      free disk
+  default     10 %                   3 to 10 minutes   8 GiB
+  --long      5 %                    11 to 25 minutes  8 GiB
+  --micro     5 %, only of CPU time  3 to 7 minutes    2 GiB
 
-A comparison stops as soon as the verdict is clear, after 3 to 10 minutes, and needs 8 GiB of disk. It finds
-regressions of 10 %. --long finds 5 %, in 11 to 25 minutes. --micro needs 4 to 10 minutes and 2 GiB. After Ctrl-C, the
-same command resumes.
+Two running clusters (--a and --b, docs/compare-clusters.md): is B slower than A? The command lists their unequal
+settings, creates a topic on each, loads each until it is steady, measures with A against A as a control, and deletes
+the topics. The clusters may be live, so the load needs a rate or --saturate.
 
-The output lists each metric for both commits and how much worse head is. The last line is the verdict.
-After a FAIL, or with --attribute, twelve more blocks run with CPU profiling to identify the functions that became
-slower. docs/methods.md describes the method.
-
-With --workload, three brokers with default settings get that load instead, and the verdict covers its metrics.
-
-In the repository of another broker or proxy, --base compares its commits as its dyno.yaml describes. See
-dyno init --help and docs/gate-any-broker.md.
-
-With --a and --b, two running clusters are compared: is B slower than A? The command lists their unequal settings,
-creates a topic on each, loads each until it is steady, measures blocks in random order with A against A as a control,
-and deletes the topics. With --switch instead of --b, it compares two settings of cluster A. The clusters may be live,
-so the load needs a rate or --saturate. docs/compare-clusters.md has the details. --agents sends the load from
-other machines, as for dyno load.
-
-With --a-image, --b-image and --kubernetes, the command prints a manifest that deploys the brokers of both images on
-the same machines, and compares them, by default within 20 minutes. docs/compare-images.md has the details.
+Two images (--a-image, --b-image and --kubernetes, docs/compare-images.md): the command prints a manifest that deploys
+the brokers of both images on the same machines, and compares them, by default within 20 minutes.
 
 Exit codes: 0 PASS, 1 FAIL, 2 INCONCLUSIVE, 3 UNMEASURABLE, 64 usage error or could not run.`
 
@@ -114,7 +104,7 @@ func newCompareCommand() *cobra.Command {
 		},
 	}
 	cmd.Flags().SortFlags = false
-	addCommitFlags(cmd, &fl, "required unless clusters are compared")
+	addCommitFlags(cmd, &fl, "required unless clusters or images are compared")
 	cmd.Flags().IntVar(&fl.blocks, "blocks", 0,
 		"fixed number of blocks, four long runs each; more detect smaller changes (default depends on the noise)")
 	addCompareFlags(cmd, &fl)
@@ -145,9 +135,8 @@ func addCompareFlags(cmd *cobra.Command, fl *compareFlags) {
 		"measure the CPU time of microbenchmarks, without brokers: faster and less noisy")
 	addLongFlag(cmd, &fl.cfg.Long)
 	f.DurationVar(&fl.cfg.Window, "window", 0,
-		"measurement window of a fixed-rate run (default 500ms; with --long 4s, for clusters 5s)")
-	f.DurationVar(&fl.cfg.Warmup, "warmup", 0,
-		"warm-up after the brokers start (default 1s to 3s); for clusters, before each window (default 100ms to 1s)")
+		"measurement window of a fixed-rate run (default 500ms, or 4s with --long)")
+	f.DurationVar(&fl.cfg.Warmup, "warmup", 0, "warm-up after the brokers start (default 1s to 3s)")
 	addConfigFlag(cmd, &fl.cfg.Config)
 	f.Uint64Var(&fl.cfg.Seed, "seed", 0, "seed for the order of the runs (default random, and printed)")
 	addLimitFlags(cmd, &fl.cfg.Limits)
@@ -158,14 +147,23 @@ func addCompareFlags(cmd *cobra.Command, fl *compareFlags) {
 	f.Lookup("attribute").NoOptDefVal = bench.AttributeAlways
 	f.StringVar(&fl.cfg.Mutant, "mutant", "",
 		"inject a fault into the head commit to test its detection, NAME or NAME:SIZE (see docs/gate.md)")
-	f.BoolVar(&fl.cfg.Force, "force", false, "resume a comparison that was started on another machine")
-	f.BoolVar(&fl.cfg.Anyway, "anyway", false, "measure even if both commits build the same executable")
+	addRenamedFlag(cmd, &fl.cfg.Force, "allow-other-machine", "force",
+		"resume a comparison that was started on another machine")
+	addRenamedFlag(cmd, &fl.cfg.Anyway, "allow-same-build", "anyway",
+		"measure even if both commits build the same executable")
 	addDiskFlag(cmd, &fl.opt)
 	addLabFlags(cmd, &fl.opt)
 }
 
+// addRenamedFlag adds a boolean flag, and a hidden flag with its old name that sets the same variable.
+func addRenamedFlag(cmd *cobra.Command, to *bool, name, old, usage string) {
+	cmd.Flags().BoolVar(to, name, false, usage+" [or --"+old+"]")
+	cmd.Flags().BoolVar(to, old, false, usage)
+	cmd.Flag(old).Hidden = true
+}
+
 func addLongFlag(cmd *cobra.Command, long *bool) {
-	cmd.Flags().BoolVar(long, "long", false, "use long runs and narrower thresholds; takes 10 to 57 minutes")
+	cmd.Flags().BoolVar(long, "long", false, "use long runs and narrower thresholds, to find smaller regressions")
 }
 
 func addConfigFlag(cmd *cobra.Command, file *string) {

@@ -32,32 +32,35 @@ var clusterPairNames = []string{"a", "b", "a-config", "b-config", "switch", "wor
 
 func (fl *clusterPairFlags) add(cmd *cobra.Command) {
 	f, c := cmd.Flags(), &fl.cfg
+	f.Lookup("window").Usage += "; a long run on clusters takes 5s"
+	f.Lookup("warmup").Usage += "; for clusters, before each window (default 100ms to 1s)"
 	f.StringSliceVar(&c.A.Brokers, "a", nil, "bootstrap brokers of cluster A, the reference, host:port,…")
 	f.StringSliceVar(&c.B.Brokers, "b", nil, "bootstrap brokers of cluster B, the cluster to test")
 	f.StringVar(&fl.a.config, "a-config", "", "client.properties file of cluster A, with brokers, TLS and SASL")
 	f.StringVar(&fl.b.config, "b-config", "", "client.properties file of cluster B")
 	f.StringVar(&c.Switch, "switch", "",
 		"instead of --b: shell command that changes a setting of cluster A; dyno appends the word a or b")
-	f.StringVar(&fl.workload, "workload", "", "YAML file with the workload, as for dyno load; also with --base")
+	f.StringVar(&fl.workload, "workload", "",
+		"YAML file with the workload, whose metrics then decide the verdict; see: dyno help workload")
 	f.Var(&unitFlag{"0", "float64"}, "rate",
-		"`rate` such as 10k, 5MB/s, or 3x the workload's rate; latency then decides the verdict; also with --base")
+		"`rate` such as 10k, 5MB/s, or 3x the workload's rate; latency then decides the verdict")
 	f.BoolVar(&fl.saturate, "saturate", false,
-		"clusters: send as fast as each cluster accepts; throughput then decides the verdict")
-	f.StringVar(&c.Load.Topic, "topic", "", "clusters: name of the topic to create (default dyno-compare-RANDOM)")
-	f.IntVar(&c.Load.Partitions, "partitions", 0, "clusters: number of partitions (default 8)")
-	f.IntVar(&c.Load.RF, "rf", 0, "clusters: replication factor (default 3, or the number of brokers if that is lower)")
+		"send as fast as each cluster accepts; throughput then decides the verdict")
+	f.StringVar(&c.Load.Topic, "topic", "", "name of the topic to create (default dyno-compare-RANDOM)")
+	f.IntVar(&c.Load.Partitions, "partitions", 0, "number of partitions (default 8)")
+	f.IntVar(&c.Load.RF, "rf", 0, "replication factor (default 3, or the number of brokers if that is lower)")
 	f.DurationVar(&c.Settle, "settle", 0,
 		"clusters: how long each cluster is loaded at most until it is steady; 0 skips that load (default 5m); "+
 			"images: length of the warm-up after each start (default 3s)")
 	f.DurationVar(&c.Pause, "pause", 0,
-		"clusters: idle time before each run (default 35s if A and B share a remote machine, otherwise none)")
+		"idle time before each run (default 35s if A and B share a remote machine, otherwise none)")
 	f.StringVar(&c.Images.A, "a-image", "", "with --kubernetes: container image of broker A, the reference")
 	f.StringVar(&c.Images.B, "b-image", "", "with --kubernetes: container image of broker B, the image to test")
 	f.StringVar(&c.Images.Template, "pod-template", "",
-		"images: YAML file with the Pod of one broker (default a pod for dyno)")
-	f.IntVar(&c.Images.Nodes, "nodes", 3, "images: number of brokers of each image")
+		"YAML file with the Pod of one broker (default a pod for dyno)")
+	f.IntVar(&c.Images.Nodes, "nodes", 3, "number of brokers of each image")
 	f.BoolVar(&c.Images.ShareMachines, "share-machines", false,
-		"images: let brokers and agents share machines, for a trial on a small cluster")
+		"let brokers and agents share machines, for a trial on a small cluster")
 }
 
 // apply completes fl.cfg from the flags, the login files and the workload.

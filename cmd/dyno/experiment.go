@@ -19,14 +19,14 @@ An experiment compares several configurations in turn, with fresh processes and 
 reads back everything that it wrote. Most take 15 minutes; rwlock takes 40, and batching 80. --quick is a
 smoke test that takes a minute. After an interruption, the same command resumes.
 
-The experiment sustained is different. It consists of scenarios, called rows, that each run for several minutes.
-All rows together take three hours and 50 GB of disk, and need Java and KAFKA_HOME. You can run the rows one by one
-with --only, and combine their results with --with. The experiments compaction, security and transactions are
+The experiment sustained is different. It consists of scenarios that each run for several minutes.
+All scenarios together take three hours and 50 GB of disk, and need Java and KAFKA_HOME. You can run the scenarios one
+by one with --only, and combine their results with --with. The experiments compaction, security and transactions are
 shorter, but work in the same way.
 
 The experiment disk gives each broker a disk with 20MB/s,3000iops, or with the limits of --disk, and needs root. It
-includes Apache Kafka if KAFKA_HOME is set. Its rows are ingest, partitions, beside, cold and commits; add -1
-or -3 to a row to select the number of nodes.
+includes Apache Kafka if KAFKA_HOME is set. Its scenarios are ingest, partitions, beside, cold and commits; add -1
+or -3 to a scenario to select the number of nodes.
 
 The experiment faults takes 80 minutes, or 35 with --only dyno. It needs root for all faults but kill and freeze,
 includes Apache Kafka if KAFKA_HOME is set, and says what it leaves out. Its faults are kill, freeze,
@@ -42,9 +42,9 @@ const experimentExamples = `  dyno experiment transport --quick           # a sm
   dyno experiment recovery
   sudo dyno experiment disk --only ingest-1 --disk 20MB/s,3000iops,2ms   # producers on a slow network volume
   sudo dyno experiment faults --only slow-disk-leader/dyno --repetitions 1   # one fault, in 80 seconds
-  dyno experiment sustained --only three-nodes                    # one row: dyno and Apache Kafka, 10 minutes each
+  dyno experiment sustained --only three-nodes                    # one scenario: dyno and Kafka, 10 minutes each
   dyno experiment sustained --only everyday,saturated             # everyday loads beside Apache Kafka, in two hours
-  dyno experiment sustained --with results/local/A,results/local/B  # combine the rows of two results`
+  dyno experiment sustained --with results/local/A,results/local/B  # combine the scenarios of two results`
 
 // newExperimentCommand returns `dyno experiment`.
 func newExperimentCommand() *cobra.Command {
@@ -107,7 +107,7 @@ func newExperimentCommand() *cobra.Command {
 	cfg.Dyno = make([]string, 1)
 	f.StringVar(&cfg.Dyno[0], "dyno", "", "dyno binary to measure (default the running binary)")
 	f.StringVar(&cfg.BaseDyno, "base-dyno", "",
-		"for sustained: an earlier dyno binary; adds the rows that compare with it, which --only base selects")
+		"for sustained: an earlier dyno binary; adds the scenarios that compare with it, which --only base selects")
 	f.StringVar(&cfg.Peers, "peers", "", "path of dyno-peers, which runs the other systems (default next to dyno)")
 	f.Uint64Var(&cfg.Seed, "seed", 1, "seed for the order of the runs and for the payloads")
 	addDiskFlag(cmd, &opt)

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 
 	"dyno/bench"
@@ -27,15 +28,16 @@ const gateLong = `Decide whether a commit may pass, in CI or before a merge. The
   latency   Do clients wait longer, or do nodes work more, than with --base? The check runs three nodes on
             a simulated clock, disk and network, so a busy machine cannot change its verdict. It names the
             functions that wait or work, and the changed functions that no workload ran.
-  time      Is the commit slower than --base? The check runs dyno compare; see docs/compare.md. It
-            needs 3 to 10 minutes and 8 GiB of disk, or 4 to 10 minutes and 2 GiB with --micro.
+  time      Is the commit slower than --base? The check runs dyno compare, whose help gives the
+            time and the disk space that it needs.
 
 Without --base, only the counters are checked. With --base, all checks run, but the time check only
 if no other check has failed.
 In the repository of another broker or proxy, only the time check runs, as dyno.yaml describes; see dyno init --help.
 
 The command prints the changes, and the verdict as the last line. It also writes verdict.json, summary.md
-(for a pull request) and junit.xml: to --out for the counter check, and to --results for the other checks.
+(for a pull request) and junit.xml for each check; see dyno help results. If the environment has CI=true,
+--plain-progress is the default.
 Exit codes: 0 PASS, 1 FAIL, 2 INCONCLUSIVE, 3 UNMEASURABLE, 64 usage error or could not run.`
 
 const gateExamples = `  dyno gate                                      # check the counters, in seconds
@@ -56,7 +58,7 @@ type gateFlags struct {
 func newGateCommand() *cobra.Command {
 	var f gateFlags
 	cmd := &cobra.Command{
-		Use:     "gate",
+		Use:     "gate [--base REV]",
 		Short:   "Reject a commit that does more work per record, or is slower than another commit",
 		Long:    gateLong,
 		Example: gateExamples,
@@ -74,7 +76,7 @@ func newGateCommand() *cobra.Command {
 		"read the counters from this file, such as another run's counters.json, instead of replaying the workload")
 	p.StringVar(&c.Waivers, "waivers", countergate.DefaultWaivers,
 		"file with the allowed increases of the counters; the latency check reads the head commit's default file")
-	p.StringVar(&c.Out, "out", "results/local/gate-x",
+	p.StringVar(&c.Out, "out", countergate.DefaultOut,
 		"output directory of the counter check: verdict.json, summary.md, junit.xml, counters.json")
 	p.IntVar(&c.Repeats, "repeats", 3, "number of replays, each in its own process")
 	p.BoolVar(&c.ShowAll, "all", false, "also print the counters and latencies that did not change")
@@ -86,6 +88,9 @@ func newGateCommand() *cobra.Command {
 // run runs the checks that --check selects. If a check cannot run, the error has no exit code attached, so dyno exits
 // with 64.
 func (f *gateFlags) run(cmd *cobra.Command) error {
+	if !cmd.Flags().Changed("plain-progress") { // people read the log of a CI job
+		f.time.opt.PlainProgress, _ = strconv.ParseBool(os.Getenv("CI"))
+	}
 	if err := f.selectProject(cmd); err != nil {
 		return err
 	}

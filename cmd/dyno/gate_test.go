@@ -21,3 +21,19 @@ func TestLatencyCaveat(t *testing.T) {
 		}
 	}
 }
+
+func TestGateProgressIsPlainInCI(t *testing.T) {
+	for _, c := range []struct{ ci, flag, want string }{
+		{"", "", "false"}, {"false", "", "false"}, {"true", "", "true"}, {"1", "", "true"},
+		{"true", "--plain-progress=false", "false"}, {"", "--plain-progress", "true"},
+	} {
+		t.Setenv("CI", c.ci)
+		cmd := parsed(t, "gate --check counters --repeats 1 "+c.flag)
+		if err := cmd.RunE(cmd, nil); err == nil {
+			t.Fatal("the gate accepted --repeats 1")
+		}
+		if got := flagValue(cmd, "plain-progress"); got != c.want {
+			t.Errorf("%+v: got %s", c, got)
+		}
+	}
+}

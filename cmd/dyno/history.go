@@ -16,8 +16,8 @@ commit on the same machine at the same time, so a slower machine does not appear
 that each pass the gate add up and become visible in the history.
 
 The command prints each metric's latest ratio to the reference and the commits at which it changed, and writes
-history.html. With --add, it first compares a commit with the reference, like dyno compare, and appends a line to
-history.jsonl. That takes 11 to 25 minutes, or 4 to 10 with --micro. The file REFERENCE names the reference commit.
+history.html. With --add, it first compares a commit with the reference, like dyno compare --long or --micro, and
+appends a line to history.jsonl. The file REFERENCE names the reference commit.
 With --check latency, the comparison runs in simulated time, against the commit in REFERENCE-latency.`
 
 const historyExamples = `  dyno history

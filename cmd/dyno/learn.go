@@ -70,7 +70,6 @@ func newLearnCommand() *cobra.Command {
 	f.StringVar(&fl.readRate, "read-rate", "20MB/s", "limit on the bytes received per second")
 	fl.cluster.add(cmd)
 	f.DurationVar(&cfg.ConnectTimeout, "connect-timeout", 0, "timeout for connecting (default 10s)")
-	acceptKafkaFlags(cmd)
 	return cmd
 }
 

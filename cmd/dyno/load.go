@@ -5,10 +5,8 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 
 	"dyno/cmd/internal/exitcode"
-	"dyno/internal/textfile"
 	"dyno/loadgen"
 
 	"github.com/spf13/cobra"
@@ -34,8 +32,8 @@ func newLoadCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "load --brokers host:port,…",
 		Short:   "Load a Kafka-protocol cluster, measure response times and, with --verify, read every record back",
-		Long:    loadAbout + "\n" + workloadHelp(),
-		Example: loadExamples + "\n\n" + moreLoadExamples + agentExamples,
+		Long:    loadAbout,
+		Example: loadExamples,
 		Args:    noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := fl.apply(cmd, &cfg); err != nil {
@@ -51,8 +49,6 @@ func newLoadCommand() *cobra.Command {
 		},
 	}
 	addLoadFlags(cmd, &cfg, &fl)
-	acceptKafkaFlags(cmd)
-	cmd.SetHelpFunc(printLoadHelp)
 	removeStaleOutputFirst(cmd, func() error {
 		if fl.agents.kubernetes {
 			return nil
@@ -112,7 +108,7 @@ func addLoadFlags(cmd *cobra.Command, cfg *loadgen.Config, fl *loadFlags) {
 		"read every record back after the window; on a compacted topic, check the last value of every key")
 	f.BoolVar(&cfg.VerifyLive, "verify-live", false,
 		"verify every record during the load, so that retention can delete records before the run ends")
-	f.StringVar(&fl.workload, "workload", "", "YAML file with the workload")
+	f.StringVar(&fl.workload, "workload", "", "YAML file with the workload; see: dyno help workload")
 	fl.pipeline.add(cmd, &cfg.Pipeline)
 	fl.faults.add(cmd)
 	fl.result.add(cmd)
@@ -234,17 +230,4 @@ func (fl *loadFlags) generator(cmd *cobra.Command, cfg *loadgen.Config) generato
 		}
 		return undoing(ctx, cfg)
 	}
-}
-
-// keyList formats the keys of a configuration file for a help text.
-func keyList(keys []textfile.Key) string {
-	width := 0
-	for _, k := range keys {
-		width = max(width, len(k.Name))
-	}
-	var b strings.Builder
-	for _, k := range keys {
-		fmt.Fprintf(&b, "  %-*s  %s\n", width, k.Name, k.Doc)
-	}
-	return strings.TrimSuffix(b.String(), "\n")
 }

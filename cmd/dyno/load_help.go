@@ -1,18 +1,5 @@
 package main
 
-import (
-	"fmt"
-	"maps"
-	"path"
-	"slices"
-	"strings"
-
-	"dyno/loadgen"
-
-	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
-)
-
 const loadAbout = `Load any Kafka-protocol cluster (Kafka 2.1+), measure response times and, with --verify, read every record back.
 Without --rate or --closed-loop, the load saturates the cluster. Response times count from the intended send time, so a
 stall affects every record that was due during the stall. Flags override the workload file.
@@ -27,7 +14,10 @@ const loadExamples = `  dyno load --brokers a:9092,b:9092 --topic t --create --r
     --at '60s:kubectl delete pod kafka-1' --slo recovery=10s
 
   # Three times the traffic that dyno learn has sampled
-  dyno load --brokers b:9092 --topic t --create --rf 3 --workload traffic.yaml --rate 3x`
+  dyno load --brokers b:9092 --topic t --create --rf 3 --workload traffic.yaml --rate 3x
+
+  # More examples, also of logins to managed clusters
+  dyno help load-examples`
 
 const moreLoadExamples = `  dyno load --brokers a:9092 --topic t --closed-loop 64 --records 1000000 --json
   dyno load --brokers a:9092 --topic t --saturate --until-steady --duration 20m --verify-live
@@ -60,63 +50,3 @@ const moreLoadExamples = `  dyno load --brokers a:9092 --topic t --closed-loop 6
     --tls-ca ca.pem --tls-cert service.cert --tls-key service.key
   # Redpanda Cloud
   dyno load --topic t --rate 5000 --brokers mine.cloud.redpanda.com:9092 --tls --sasl scram-256:alice:env:PASSWORD`
-
-// loadFlagGroups divides the flags of `dyno load` for its help. A * in a name matches any text.
-var loadFlagGroups = []struct{ title, flags string }{
-	{"Cluster and topics", "brokers topic topics create delete partitions rf topic-config connect-timeout workload"},
-	{"Pace and length", "rate rate-curve arrivals closed-loop saturate duration records warmup until-* steady-for"},
-	{"Records", "size keys compressibility header-bytes *-weights *-from tombstones seed"},
-	{"Producers", "producers acks compression linger batch-bytes sticky-bytes inflight max-in-* retry-* client-id " +
-		"transactions commit-every abort-share"},
-	{"Consumers", "consumers groups group-* processing-time rebalance-every backlog* isolation fetch-* " +
-		"max-partition-* client-rack read"},
-	{"Faults", "at undo at-timeout"},
-	{"Verdict and output", "verify* slo* out json metrics help"},
-	{"Login", "command-config tls* sasl oauth-*"},
-	{"Pipelines", "read-*"},
-	{"Several machines", "agents* kubernetes*"},
-}
-
-// groupFlags returns the flags of a command that a group lists, in the order of the list.
-func groupFlags(cmd *cobra.Command, patterns string) *pflag.FlagSet {
-	set := pflag.NewFlagSet("", pflag.ContinueOnError)
-	set.SortFlags = false
-	for pattern := range strings.FieldsSeq(patterns) {
-		cmd.Flags().VisitAll(func(f *pflag.Flag) {
-			if matches, _ := path.Match(pattern, f.Name); matches {
-				set.AddFlag(f)
-			}
-		})
-	}
-	return set
-}
-
-// printLoadHelp shows the usage and a few examples first, and then the flags in groups.
-func printLoadHelp(cmd *cobra.Command, _ []string) {
-	w := cmd.OutOrStdout()
-	fmt.Fprintf(w, "Usage:\n  %s\n\n%s\n\nExamples:\n%s\n", cmd.UseLine(), loadAbout, loadExamples)
-	for _, g := range loadFlagGroups {
-		fmt.Fprintf(w, "\n%s:\n%s", g.title, groupFlags(cmd, g.flags).FlagUsagesWrapped(120))
-	}
-	fmt.Fprintf(w, "\nKafka's names for flags:\n%s\n\nMore examples:\n%s\n\n%s\n", aliasList(),
-		strings.TrimLeft(strings.TrimPrefix(cmd.Example, loadExamples), "\n"), workloadHelp())
-}
-
-func workloadHelp() string {
-	return "OpenMessaging Benchmark workloads are accepted too. A workload file has these keys (a.b is key b in " +
-		"section a):\n\n" + keyList(loadgen.WorkloadKeys())
-}
-
-// aliasList formats kafkaFlags for the help.
-func aliasList() string {
-	byFlag := map[string][]string{}
-	for alias, flag := range kafkaFlags {
-		byFlag[flag] = append(byFlag[flag], "--"+alias)
-	}
-	var lines []string
-	for _, flag := range slices.Sorted(maps.Keys(byFlag)) {
-		slices.Sort(byFlag[flag])
-		lines = append(lines, fmt.Sprintf("      --%-16s %s", flag, strings.Join(byFlag[flag], ", ")))
-	}
-	return strings.Join(lines, "\n")
-}

@@ -27,7 +27,6 @@ func (fl *pipelineFlags) add(cmd *cobra.Command, p *loadgen.Pipeline) {
 		"with --read-topic: the pipeline may change a record, if it keeps the value or the headers")
 	f.DurationVar(&p.Timeout, "read-timeout", 0,
 		"with --read-topic: how long to wait for missing records after the last arrival (default 30s)")
-	cmd.Example += pipelineExamples
 }
 
 func (fl *pipelineFlags) apply(p *loadgen.Pipeline) error {

@@ -27,7 +27,7 @@ type clusterFlags struct {
 var loginFlags = []string{"command-config", "tls", "tls-ca", "tls-cert", "tls-key", "tls-server-name",
 	"sasl", "oauth-url", "oauth-scope", "oauth-extensions"}
 
-// add registers the flags with cmd. The help lists flags in the order of their registration.
+// add registers the flags with cmd.
 func (fl *clusterFlags) add(cmd *cobra.Command) { fl.register(cmd.Flags()) }
 
 func (fl *clusterFlags) register(f *pflag.FlagSet) {

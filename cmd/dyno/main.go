@@ -26,10 +26,10 @@ func newRootCommand() *cobra.Command {
 		return usageError("%w; see: %s --help", err, cmd.CommandPath())
 	})
 	cobra.EnableCommandSorting = false
-	for _, newCommand := range subcommands {
-		root.AddCommand(newCommand())
-	}
-	root.AddCommand(newVersionCommand(), newShareCommand())
+	root.SetHelpFunc(printHelp)
+	addGrouped(root, append(subcommands(), newVersionCommand(), newShareCommand()))
+	root.AddCommand(helpTopics()...)
+	acceptAliases(root)
 	registerCompletions(root)
 	return root
 }

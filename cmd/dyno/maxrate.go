@@ -21,7 +21,7 @@ const maxrateExamples = `  dyno maxrate --slo p99=10ms --nodes 3
   dyno maxrate --slo p99=20ms --brokers a:9092 --topic shop --create --workload shop.yaml --start 1x --highest 10x
   dyno maxrate --slo p99=20ms --brokers a:9092 --create --producers 6 --agents-ssh lab-1,lab-2,lab-3
 
-For authentication with managed clusters, see: dyno load --help`
+For authentication with managed clusters, see: dyno help load-examples`
 
 // maxrateFlags holds the flags that do not map directly to a field of bench.MaxrateConfig.
 type maxrateFlags struct {
@@ -119,7 +119,7 @@ func addMaxrateFlags(cmd *cobra.Command, cfg *bench.MaxrateConfig, fl *maxrateFl
 		"with --create: delete the topics that the search created, unless they hold evidence of a violation")
 	f.IntVar(&cfg.Partitions, "partitions", 8, "number of partitions of a new topic")
 	f.IntVar(&cfg.RF, "rf", 0, "replication factor of a new topic (default 3; at most --nodes for fresh brokers)")
-	f.StringVar(&fl.workload, "workload", "", "YAML file with the workload of the trials; see: dyno load --help")
+	f.StringVar(&fl.workload, "workload", "", "YAML file with the workload of the trials; see: dyno help workload")
 	f.StringVar(&cfg.Acks, "acks", "all", "required acknowledgements: all (idempotent) or 1")
 	f.Var(&unitFlag{"1024", "int"}, "size", "`size` of a record value, such as 100 or 1KB")
 	f.IntVar(&cfg.Producers, "producers", 0, "number of producers (default 2)")

@@ -22,8 +22,8 @@ and consumer groups resume from their committed offsets. Clients cannot read or 
 complete. If the restore is interrupted, run it again to resume. Without --topic, a cluster that has no ACLs also gets
 the backup's ACLs, and a cluster that has no quotas gets the backup's quotas.` + backupCodes,
 		Example: `  dyno restore --brokers 127.0.0.1:9092 --from ./backup
-  dyno restore --brokers a:9092 --from s3://bucket/kafka --topic 'orders-*' --replication-factor 3
-  dyno restore --brokers a:9092 --from ./backup --config retention.ms=-1   # keep expired records`,
+  dyno restore --brokers a:9092 --from s3://bucket/kafka --topic 'orders-*' --rf 3
+  dyno restore --brokers a:9092 --from ./backup --topic-config retention.ms=-1   # keep expired records`,
 		Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := noZeros(cmd, "replication-factor"); err != nil {

@@ -39,11 +39,7 @@ func writeShare(root *cobra.Command, dir string) error {
 		"bash-completion/completions/dyno":    func(f string) error { return root.GenBashCompletionFileV2(f, true) },
 		"zsh/site-functions/_dyno":            root.GenZshCompletionFile,
 		"fish/vendor_completions.d/dyno.fish": func(f string) error { return root.GenFishCompletionFile(f, true) },
-		"man/man1/dyno.1": func(name string) error {
-			root.InitDefaultVersionFlag() // cobra adds this flag only when the command runs
-			escapeHelp(root)
-			return doc.GenManTree(root, &doc.GenManHeader{Source: "dyno", Manual: "dyno"}, filepath.Dir(name))
-		},
+		"man/man1/dyno.1":                     func(f string) error { return writeManPages(root, filepath.Dir(f)) },
 	} {
 		name = filepath.Join(dir, filepath.FromSlash(name))
 		if err := os.MkdirAll(filepath.Dir(name), 0o755); err != nil {
@@ -54,6 +50,21 @@ func writeShare(root *cobra.Command, dir string) error {
 		}
 	}
 	return nil
+}
+
+// writeManPages writes a page for each command and each help topic.
+func writeManPages(root *cobra.Command, dir string) error {
+	root.InitDefaultVersionFlag() // cobra adds this flag only when the command runs
+	escapeHelp(root)
+	header := &doc.GenManHeader{Source: "dyno", Manual: "dyno"}
+	for _, c := range root.Commands() {
+		if c.IsAdditionalHelpTopicCommand() { // the tree of the root omits the topics
+			if err := doc.GenManTree(c, header, dir); err != nil {
+				return err
+			}
+		}
+	}
+	return doc.GenManTree(root, header, dir)
 }
 
 // markdown escapes the characters that the man page generator would interpret as Markdown.

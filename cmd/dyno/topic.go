@@ -103,7 +103,7 @@ func newTopicCommand() *cobra.Command {
 func newTopicCreate(k *kafkaTool) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "create TOPIC…", Short: "Create topics",
-		Example: "  dyno topic create orders payments --partitions 6 --rf 3 --config retention.ms=86400000",
+		Example: "  dyno topic create orders payments --partitions 6 --rf 3 --topic-config retention.ms=86400000",
 	}
 	partitions := cmd.Flags().Int32P("partitions", "p", -1, "number of partitions; -1 selects the cluster's default")
 	replicas := cmd.Flags().Int16P("rf", "r", -1, "replication factor; -1 selects the cluster's default")

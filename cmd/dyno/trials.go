@@ -17,7 +17,7 @@ answer. If a trial compares a commit with itself, a FAIL is a false alarm. If it
 has an injected fault, a PASS is a miss.
 
 Without flags, the command prints the outcomes of all recorded trials. With --count, it first runs more trials
-and appends a line for each to trials.jsonl. A trial takes 3 to 10 minutes, or 11 to 25 with --long. After
+and appends a line for each to trials.jsonl. A trial takes as long as dyno compare. After
 Ctrl-C, the same command resumes and loses at most a few minutes.
 
 With --resample, nothing is measured. The command assembles about 20 simulated comparisons per second from the recorded

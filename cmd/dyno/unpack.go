@@ -8,6 +8,7 @@ import (
 	"os/signal"
 	"path/filepath"
 
+	"dyno/bench"
 	"dyno/bench/record"
 	"dyno/cmd/internal/exitcode"
 	"dyno/cmd/internal/fleet"
@@ -57,12 +58,12 @@ result directory that it contains. The exit code is that of the command, or 69 i
 }
 
 // labFiles lists the files in the result of a comparison or a search. An old verdict must not outlive a failed unpack.
-var labFiles = []string{"verdict.json", "summary.md", "junit.xml", "ledger.jsonl", "run.json", "bench.txt",
-	"report.html", "response.hlog"}
+var labFiles = []string{bench.VerdictFile, bench.SummaryFile, bench.JUnitFile, record.RunFile, record.BenchFile,
+	record.ReportFile, "ledger.jsonl", "response.hlog"}
 
 // resultDir returns the directory to which the command has written its result, or "" if it has written none.
 func resultDir(cmd *cobra.Command) string {
-	if cmd.Flag("out") != nil {
+	if cmd.Flag("results") == nil {
 		return flagValue(cmd, "out")
 	}
 	root := flagValue(cmd, "results") // the root is new, so it has at most one result

@@ -31,6 +31,10 @@ const (
 	DefaultBaseline = "bench/counters/baseline.json"
 	DefaultWaivers  = "bench/counters/waivers.yaml"
 
+	// DefaultOut is the default directory of the report. Scripts rely on its path, so its descriptive name is a link.
+	DefaultOut     = "results/local/gate-x"
+	defaultOutLink = "results/local/gate-counters"
+
 	// countersFile is the name of the file that stores this run's counters, in the same directory as the report.
 	countersFile = "counters.json"
 )
@@ -111,10 +115,22 @@ func (c *Config) publish(out io.Writer, report *gate.Report, head *counters.Set)
 		return err
 	}
 	err := c.writeReport(report, head)
+	dir := c.linkOut()
 	if report.Verdict == gate.Pass {
 		return err
 	}
-	return exitcode.Wrap(report.Verdict.Exit(), errors.Join(fmt.Errorf("gate: %s; see %s", report.Verdict, c.Out), err))
+	return exitcode.Wrap(report.Verdict.Exit(), errors.Join(fmt.Errorf("gate: %s; see %s", report.Verdict, dir), err))
+}
+
+// linkOut gives the default directory of the report its descriptive name, and returns the path to show to the user.
+func (c *Config) linkOut() string {
+	if c.Out == DefaultOut {
+		_ = os.Symlink(filepath.Base(DefaultOut), defaultOutLink) // the name may exist, or links may be unsupported
+		if sameFile(DefaultOut, defaultOutLink) {
+			return defaultOutLink
+		}
+	}
+	return c.Out
 }
 
 // WriteBaseline stores the current counters as the baseline, and prints how they differ from the previous baseline.

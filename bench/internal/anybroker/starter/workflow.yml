@@ -70,7 +70,7 @@ jobs:
           results="$RUNNER_TEMP/dyno-results"
           base=$(git merge-base "$TARGET" "$CHANGE") || true # the gate reports a missing merge base
           code=0
-          dyno gate --base "$base" --head "$CHANGE" --plain-progress --results "$results" || code=$?
+          dyno gate --base "$base" --head "$CHANGE" --results "$results" || code=$?
           if [ -f "$results/summary.md" ]; then
             cat "$results/summary.md" >> "$GITHUB_STEP_SUMMARY"
           elif [ "$code" = 2 ] || [ "$code" = 3 ]; then
