@@ -22,7 +22,7 @@ import (
 // id and the same names, but each has its own DNS.
 type deployment struct {
 	*testCluster
-	*memNetwork
+	Network
 	dns      sync.Map // name → address
 	vanished sync.Map // address → *atomic.Bool, which silences the connections that were dialled to the address
 }
@@ -30,19 +30,17 @@ type deployment struct {
 func podName(id ids.NodeID) string { return fmt.Sprintf("dyno-%d.dyno:9192", id-1) }
 
 // deploy starts three nodes in the given subnet. If a fourth node is configured, the cluster stays at the first level.
-func deploy(t *testing.T, network *memNetwork, subnet, configured int, transport PeerTransport) *deployment {
-	d := &deployment{testCluster: &testCluster{t: t}, memNetwork: network}
+func deploy(t *testing.T, subnet, configured int, transport PeerTransport) *deployment {
 	var peers []Peer
 	for id := range ids.NodeID(configured) {
 		peers = append(peers, Peer{Node: id + 1, Raft: podName(id + 1)})
 	}
-	for id := ids.NodeID(1); id <= 3; id++ {
-		d.configureNode(d, peers)
-		d.cfg[id-1].PeerTransport = transport
+	d := &deployment{testCluster: newStoppedCluster(t, peers, 3), Network: networkOf(t)}
+	for _, id := range d.all() {
+		d.cfg[id-1].Network, d.cfg[id-1].PeerTransport = d, transport
 		d.place(id, fmt.Sprintf("127.0.%d.%d", subnet, id))
 	}
 	d.updateDNS()
-	t.Cleanup(func() { d.stop(d.all()...) })
 	d.start(d.all()...)
 	time.Sleep(3 * time.Second)
 	return d
@@ -67,7 +65,7 @@ func (d *deployment) Dial(ctx context.Context, name string) (net.Conn, error) {
 		return nil, &net.DNSError{Name: name, IsNotFound: true}
 	}
 	gone, _ := d.vanished.LoadOrStore(addr, new(atomic.Bool))
-	c, err := d.memNetwork.Dial(ctx, addr.(string))
+	c, err := d.Network.Dial(ctx, addr.(string))
 	if err != nil {
 		return nil, err
 	}
@@ -213,9 +211,8 @@ func TestDeploymentsRefuseEachOther(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				network := &memNetwork{}
-				a := deploy(t, network, 1, c.configured, c.transport)
-				b := deploy(t, network, 2, c.configured, c.transport)
+				a := deploy(t, 1, c.configured, c.transport)
+				b := deploy(t, 2, c.configured, c.transport)
 				for d, ip := range map[*deployment]string{a: "127.0.2.3", b: "127.0.1.3"} {
 					d.stop(3)
 					c.prepare(d)
@@ -248,8 +245,7 @@ func TestDeploymentsRefuseEachOther(t *testing.T) {
 func TestRejoinWithOutdatedAddress(t *testing.T) {
 	for _, newDisk := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
-			network := &memNetwork{}
-			a, b := deploy(t, network, 1, 3, TransportTCP), deploy(t, network, 2, 3, TransportTCP)
+			a, b := deploy(t, 1, 3, TransportTCP), deploy(t, 2, 3, TransportTCP)
 			meta := datadir.Meta{ClusterID: "bed", NodeID: 3, Rejoin: true}
 			if !newDisk {
 				meta.Identity = a.nodes[2].dir.Meta().Identity
@@ -278,7 +274,7 @@ func TestRejoinWithOutdatedAddress(t *testing.T) {
 func TestSwappedAddressesHeal(t *testing.T) {
 	for _, transport := range []PeerTransport{TransportTCP, TransportGRPC} {
 		synctest.Test(t, func(t *testing.T) {
-			d := deploy(t, &memNetwork{}, 1, 3, transport)
+			d := deploy(t, 1, 3, transport)
 			d.stop(2, 3)
 			d.place(2, "127.0.1.3")
 			d.place(3, "127.0.1.2")
@@ -297,7 +293,7 @@ func TestSwappedAddressesHeal(t *testing.T) {
 func TestVanishedAddressHeals(t *testing.T) {
 	for _, transport := range []PeerTransport{TransportTCP, TransportGRPC} {
 		synctest.Test(t, func(t *testing.T) {
-			d := deploy(t, &memNetwork{}, 1, 3, transport)
+			d := deploy(t, 1, 3, transport)
 			d.monitor(time.Second)
 			gone, _ := d.vanished.Load(d.cfg[2].RaftAddr)
 			gone.(*atomic.Bool).Store(true)

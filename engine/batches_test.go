@@ -31,42 +31,45 @@ func timedBatch(ms int64, n int, latest int64, codec int16, payload func(records
 // Sarama up to 1.45 sets the maximum timestamp of every batch to -1. The broker uses the records' timestamps instead,
 // both for lookups by time and for retention.
 func TestTimestampsNotClaimed(t *testing.T) {
-	clock := &manualClock{}
-	clock.ms.Store(1_000_000)
-	b := newTestNode(t, withClock(clock))
-	b.topic("t", 1, "retention.ms", "60000")
-	put := func(ms int64) error {
-		batch := timedBatch(ms, 10, -1, 0, bytes.Clone)
-		return kerr.ErrorForCode(b.rawProduce(b.client(byName()), "t", 0, batch).ErrorCode)
-	}
-	if err := put(1_000_000); err != nil {
-		t.Fatal(err)
-	}
-	list, err := b.admin().ListOffsetsAfterMilli(testCtx(t), 1_003_500, "t")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if o, _ := list.Lookup("t", 0); o.Offset != 4 || o.Timestamp != 1_004_000 {
-		t.Errorf("by time: offset %d, time %d; want 4, 1004000", o.Offset, o.Timestamp)
-	}
-	for _, x := range []struct{ now, start int64 }{{1_069_000, 0}, {1_080_000, 10}} {
-		clock.ms.Store(x.now)
-		b.node.retention.Round(context.Background())
-		if start, _ := b.offsets("t", 0); start != x.start {
-			t.Errorf("at %d the log starts at %d, want %d", x.now, start, x.start)
+	simulate(t, func(t *testing.T) {
+		clock := &manualClock{}
+		clock.ms.Store(1_000_000)
+		b := newTestNode(t, withClock(clock))
+		b.topic("t", 1, "retention.ms", "60000")
+		put := func(ms int64) error {
+			batch := timedBatch(ms, 10, -1, 0, bytes.Clone)
+			return kerr.ErrorForCode(b.rawProduce(b.client(byName()), "t", 0, batch).ErrorCode)
 		}
-	}
-	if err := b.setTopic("t", "message.timestamp.after.max.ms", "5000"); err != nil {
-		t.Fatal(err)
-	}
-	if err := put(2_000_000); err != kerr.InvalidTimestamp {
-		t.Errorf("future timestamps in a batch without a maximum timestamp: %v", err)
-	}
+		if err := put(1_000_000); err != nil {
+			t.Fatal(err)
+		}
+		list, err := b.admin().ListOffsetsAfterMilli(testCtx(t), 1_003_500, "t")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if o, _ := list.Lookup("t", 0); o.Offset != 4 || o.Timestamp != 1_004_000 {
+			t.Errorf("by time: offset %d, time %d; want 4, 1004000", o.Offset, o.Timestamp)
+		}
+		for _, x := range []struct{ now, start int64 }{{1_069_000, 0}, {1_080_000, 10}} {
+			clock.ms.Store(x.now)
+			b.node.retention.Round(context.Background())
+			if start, _ := b.offsets("t", 0); start != x.start {
+				t.Errorf("at %d the log starts at %d, want %d", x.now, start, x.start)
+			}
+		}
+		if err := b.setTopic("t", "message.timestamp.after.max.ms", "5000"); err != nil {
+			t.Fatal(err)
+		}
+		if err := put(2_000_000); err != kerr.InvalidTimestamp {
+			t.Errorf("future timestamps in a batch without a maximum timestamp: %v", err)
+		}
+	})
 }
 
 // The broker validates compressed batches, whether or not it recompresses them. It accepts the window sizes of the
 // highest zstd levels.
 func TestCompressedChecked(t *testing.T) {
+	useRealClock(t)
 	b := newTestNode(t)
 	b.topic("producer", 1, "retention.ms", "-1")
 	b.topic("gzip", 1, "retention.ms", "-1", "compression.type", "gzip")

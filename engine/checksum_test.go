@@ -1,65 +1,64 @@
 package engine
 
 import (
-	"net/http"
 	"slices"
 	"testing"
 
 	"dyno/engine/ids"
-	"dyno/engine/transport/transporttest"
 )
 
 // TestClusterCompare checks that replicas with the same bytes compare equal, whether the bytes are in files, in the WAL
 // or in memory. A replica that is down or has different data is reported.
 func TestClusterCompare(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 3, smallLog, func(cfg *Config) { cfg.AdminAddr = transporttest.FreeAddr(t) })
-	c.topic("t", 3, 3)
-	c.topic("other", 1, 2)
-	c.awaitHealthy("t") // so that the producer knows the leader of each partition
-	c.produce("t", 0, 3000)
-	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
-	compare := func(topic string) []Compared {
-		t.Helper()
-		list, err := CompareReplicas(c.ctx(), client, c.nodes[0].AdminAddr(), topic, nil)
-		if err != nil {
-			t.Fatal(err)
+	simulate(t, func(t *testing.T) {
+		c := newTestCluster(t, 3, smallLog)
+		c.topic("t", 3, 3)
+		c.topic("other", 1, 2)
+		c.awaitHealthy("t") // so that the producer knows the leader of each partition
+		c.produce("t", 0, 3000)
+		client := httpClient(t)
+		compare := func(topic string) []Compared {
+			t.Helper()
+			list, err := CompareReplicas(c.ctx(), client, c.nodes[0].AdminAddr(), topic, nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			return list
 		}
-		return list
-	}
-	all := compare("")
-	bytes := int64(0)
-	for _, p := range all {
-		if want := map[string]int{"t": 3, "other": 2}[p.Topic]; !p.Same || len(p.Replicas) != want {
-			t.Errorf("%+v", p)
+		all := compare("")
+		bytes := int64(0)
+		for _, p := range all {
+			if want := map[string]int{"t": 3, "other": 2}[p.Topic]; !p.Same || len(p.Replicas) != want {
+				t.Errorf("%+v", p)
+			}
+			for _, r := range p.Replicas[:min(1, len(p.Replicas))] {
+				bytes += r.Bytes
+			}
 		}
-		for _, r := range p.Replicas[:min(1, len(p.Replicas))] {
-			bytes += r.Bytes
+		if len(all) != 4 || bytes < 3000 {
+			t.Errorf("%d partitions, %d bytes", len(all), bytes)
 		}
-	}
-	if len(all) != 4 || bytes < 3000 {
-		t.Errorf("%d partitions, %d bytes", len(all), bytes)
-	}
-	if one := compare("other"); len(one) != 1 {
-		t.Errorf("one topic: %+v", one)
-	}
-	if _, err := CompareReplicas(c.ctx(), client, c.nodes[0].AdminAddr(), "none", nil); err == nil {
-		t.Error("comparing an unknown topic succeeded")
-	}
+		if one := compare("other"); len(one) != 1 {
+			t.Errorf("one topic: %+v", one)
+		}
+		if _, err := CompareReplicas(c.ctx(), client, c.nodes[0].AdminAddr(), "none", nil); err == nil {
+			t.Error("comparing an unknown topic succeeded")
+		}
 
-	// Swap two replicas on one node. Only their content reveals the difference.
-	topic, _ := c.nodes[1].meta.Image().Topic("t")
-	a, b := c.nodes[1].replicas.Directory.ByID(topic.ID, 0), c.nodes[1].replicas.Directory.ByID(topic.ID, 1)
-	c.nodes[1].replicas.Directory.Put(topic.ID, "t", 0, b)
-	c.nodes[1].replicas.Directory.Put(topic.ID, "t", 1, a)
-	for _, p := range compare("t")[:2] {
-		if p.Same {
-			t.Errorf("different replicas compare equal: %+v", p)
+		// Swap two replicas on one node. Only their content reveals the difference.
+		topic, _ := c.nodes[1].meta.Image().Topic("t")
+		a, b := c.nodes[1].replicas.Directory.ByID(topic.ID, 0), c.nodes[1].replicas.Directory.ByID(topic.ID, 1)
+		c.nodes[1].replicas.Directory.Put(topic.ID, "t", 0, b)
+		c.nodes[1].replicas.Directory.Put(topic.ID, "t", 1, a)
+		for _, p := range compare("t")[:2] {
+			if p.Same {
+				t.Errorf("different replicas compare equal: %+v", p)
+			}
 		}
-	}
-	gone := ids.NodeID(3)
-	c.stop(gone)
-	if i := slices.IndexFunc(compare("t"), func(p Compared) bool { return p.Same }); i >= 0 {
-		t.Error("partition with an offline replica compares equal")
-	}
+		gone := ids.NodeID(3)
+		c.stop(gone)
+		if i := slices.IndexFunc(compare("t"), func(p Compared) bool { return p.Same }); i >= 0 {
+			t.Error("partition with an offline replica compares equal")
+		}
+	})
 }

@@ -14,7 +14,7 @@ import (
 	"dyno/engine/replica"
 )
 
-// shiftedClock provides Config.Now. It returns the real time plus an offset that the test sets.
+// shiftedClock provides Config.Now. It returns the test's time plus an offset that the test sets.
 type shiftedClock struct{ offset atomic.Int64 }
 
 func (c *shiftedClock) now() time.Time { return time.Now().Add(time.Duration(c.offset.Load())) }
@@ -23,73 +23,73 @@ func (c *shiftedClock) now() time.Time { return time.Now().Add(time.Duration(c.o
 // The jumps must not cause an election, fence a node, interrupt a producer, expire records or producer state, or affect
 // LogAppendTime. The records do expire when all clocks pass the retention time.
 func TestClusterClockJump(t *testing.T) {
-	t.Parallel()
-	if testing.Short() {
-		t.Skip("waits for the periodic clock check")
-	}
-	logs := &logBuffer{}
-	clocks := map[ids.NodeID]*shiftedClock{}
-	c := newTestCluster(t, 3, smallLog, func(cfg *Config) {
-		clock := &shiftedClock{}
-		clocks[ids.NodeID(len(clocks)+1)] = clock
-		cfg.Now, cfg.Log = clock.now, logs.logger()
-		cfg.Limits.RetentionEvery = time.Hour // the test runs retention itself
-	})
-	c.topic("t", 3, 3)
-	hour := []string{"retention.ms", "3600000"}
-	c.topic("hour", 1, 3, hour...)
-	c.topic("between", 2, 3) // so that the next topic has the same preferred leader as "hour"
-	c.topic("append", 1, 3, append(hour, "message.timestamp.type", "LogAppendTime")...)
-	bad := c.awaitPreferredLeader("hour")
-	if other := c.awaitPreferredLeader("append"); other != bad {
-		t.Fatalf("the topics prefer nodes %d and %d, want the same node", bad, other)
-	}
-	node := c.nodes[bad-1]
-	p := c.startProducer("t", 0)
-	c.produce("hour", 0, 100)
-	c.sendSequenced("hour", bad, 100)
-	before := c.terms()
+	simulate(t, func(t *testing.T) {
+		logs := &logBuffer{}
+		clocks := map[ids.NodeID]*shiftedClock{}
+		c := newTestCluster(t, 3, smallLog, func(cfg *Config) {
+			clock := &shiftedClock{}
+			clocks[ids.NodeID(len(clocks)+1)] = clock
+			cfg.Now, cfg.Log = clock.now, logs.logger()
+			cfg.Limits.RetentionEvery = time.Hour // the test runs retention itself
+		})
+		c.topic("t", 3, 3)
+		hour := []string{"retention.ms", "3600000"}
+		c.topic("hour", 1, 3, hour...)
+		c.topic("between", 2, 3) // so that the next topic has the same preferred leader as "hour"
+		c.topic("append", 1, 3, append(hour, "message.timestamp.type", "LogAppendTime")...)
+		bad := c.awaitPreferredLeader("hour")
+		if other := c.awaitPreferredLeader("append"); other != bad {
+			t.Fatalf("the topics prefer nodes %d and %d, want the same node", bad, other)
+		}
+		node := c.nodes[bad-1]
+		p := c.startProducer("t", 0)
+		c.produce("hour", 0, 100)
+		c.sendSequenced("hour", bad, 100)
+		before := c.terms()
 
-	for i, by := range []time.Duration{200 * time.Hour, -200 * time.Hour} {
-		clocks[bad].offset.Store(int64(by))
-		until(t, "the clock jump is detected", func() bool { return node.clock.jumps.Load() == int64(i+1) })
-		until(t, "the clock skew is measured", func() bool { return node.raft.Clock().Off.Round(time.Minute) == by })
-		p.awaitMore(500)
-		c.wantAppendTime("append", i)
-		c.runRetention()
-		if start, end := c.offsets("hour", 0); start != 0 || end != 101 {
-			t.Errorf("a clock off by %v: the log is [%d, %d), want [0, 101)", by, start, end)
+		for i, by := range []time.Duration{200 * time.Hour, -200 * time.Hour} {
+			clocks[bad].offset.Store(int64(by))
+			until(t, "the clock jump is detected", func() bool { return node.clock.jumps.Load() == int64(i+1) })
+			until(t, "the clock skew is measured", func() bool {
+				return node.raft.Clock().Off.Round(time.Minute) == by
+			})
+			p.awaitMore(500)
+			c.wantAppendTime("append", i)
+			c.runRetention()
+			if start, end := c.offsets("hour", 0); start != 0 || end != 101 {
+				t.Errorf("a clock off by %v: the log is [%d, %d), want [0, 101)", by, start, end)
+			}
+			if start, _ := c.offsets("append", 0); start != 0 {
+				t.Errorf("clock off by %v: LogAppendTime records were deleted up to offset %d", by, start)
+			}
+			c.sendSequenced("hour", bad, 100) // the producer state has not expired, so this is a duplicate
 		}
-		if start, _ := c.offsets("append", 0); start != 0 {
-			t.Errorf("clock off by %v: LogAppendTime records were deleted up to offset %d", by, start)
+		logs.await(t, fmt.Sprintf(`level=WARN msg="the wall clock jumped" node=%d by=200h0m`, bad))
+		logs.await(t, fmt.Sprintf(`level=WARN msg="the wall clock jumped" node=%d by=-400h0m`, bad))
+		logs.await(t, fmt.Sprintf(
+			`level=WARN msg="clock skew detected; using cluster time" node=%d by=`, bad))
+		m := (&testNode{t: t, node: node}).metrics()
+		if m["dyno_clock_jumps_total"] != 2 || m["dyno_clock_ahead_seconds"] > -719_000 {
+			t.Errorf("%v jumps, %v seconds ahead", m["dyno_clock_jumps_total"], m["dyno_clock_ahead_seconds"])
 		}
-		c.sendSequenced("hour", bad, 100) // the producer state has not expired, so this is a duplicate
-	}
-	logs.await(t, fmt.Sprintf(`level=WARN msg="the wall clock jumped" node=%d by=200h0m`, bad))
-	logs.await(t, fmt.Sprintf(`level=WARN msg="the wall clock jumped" node=%d by=-400h0m`, bad))
-	logs.await(t, fmt.Sprintf(
-		`level=WARN msg="clock skew detected; using cluster time" node=%d by=`, bad))
-	m := (&testNode{t: t, node: node}).metrics()
-	if m["dyno_clock_jumps_total"] != 2 || m["dyno_clock_ahead_seconds"] > -719_000 {
-		t.Errorf("%v jumps, %v seconds ahead", m["dyno_clock_jumps_total"], m["dyno_clock_ahead_seconds"])
-	}
-	if now := c.terms(); now != before {
-		t.Errorf("terms and leaders changed from %s to %s", before, now)
-	}
-	for _, b := range c.nodes[bad%3].meta.Image().Brokers() {
-		if !b.Taking() {
-			t.Errorf("node %d was fenced", b.Node)
+		if now := c.terms(); now != before {
+			t.Errorf("terms and leaders changed from %s to %s", before, now)
 		}
-	}
-	c.consume("t", p.stop())
+		for _, b := range c.nodes[bad%3].meta.Image().Brokers() {
+			if !b.Taking() {
+				t.Errorf("node %d was fenced", b.Node)
+			}
+		}
+		c.consume("t", p.stop())
 
-	for _, clock := range clocks {
-		clock.offset.Store(int64(2 * time.Hour))
-	}
-	until(t, "the records expire once all clocks pass the retention time", func() bool {
-		c.runRetention()
-		start, _ := c.offsets("hour", 0)
-		return start == 101
+		for _, clock := range clocks {
+			clock.offset.Store(int64(2 * time.Hour))
+		}
+		until(t, "the records expire once all clocks pass the retention time", func() bool {
+			c.runRetention()
+			start, _ := c.offsets("hour", 0)
+			return start == 101
+		})
 	})
 }
 
@@ -179,7 +179,7 @@ func (c *testCluster) sendSequenced(topic string, leader ids.NodeID, want int64)
 }
 
 // wantAppendTime produces one record to a LogAppendTime topic. It checks that the record has offset at and a timestamp
-// close to the real time.
+// close to the test's time.
 func (c *testCluster) wantAppendTime(topic string, at int) {
 	c.t.Helper()
 	c.produce(topic, at, 1)

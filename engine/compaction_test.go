@@ -19,7 +19,6 @@ import (
 	"dyno/engine/internal/reclaim"
 	"dyno/engine/metadata"
 	"dyno/engine/partition"
-	"dyno/engine/transport/transporttest"
 )
 
 // table writes to the compacted topic c of a repairBed, and knows the last value of each key.
@@ -270,55 +269,57 @@ func TestCompactionTurnedOffDuringWait(t *testing.T) {
 // Both features are refused below their level. While the level is raised, a group keeps committing. Its topic is then
 // compacted by key, and a new coordinator finds the last offsets.
 func TestOffsetsSwitchToCompaction(t *testing.T) {
-	t.Parallel()
-	fourth := transporttest.FreeAddr(t)
-	c := newTestCluster(t, 3, func(cfg *Config) {
-		cfg.Peers, cfg.Limits.RetentionEvery = append(cfg.Peers, Peer{Node: 4, Raft: fourth}), 50*time.Millisecond
-		cfg.Broker = map[string]string{"offsets.topic.num.partitions": "1"}
-	})
-	c.topic("t", 20, 1)
-	admin := kadm.NewClient(c.client())
-	_, topicErr := admin.CreateTopic(c.ctx(), 1, 1, pairs(compacted), "c")
-	if found := admin.FindTxnCoordinators(c.ctx(), "x")["x"]; !errors.Is(topicErr, kerr.PolicyViolation) ||
-		!strings.Contains(found.ErrMessage, "dyno cluster upgrade") {
-		t.Errorf("below the level: %v; %+v", topicErr, found)
-	}
-	commit := func(group string, at int64) {
-		var list kadm.Offsets
-		for p := range int32(20) {
-			list.Add(kadm.Offset{Topic: "t", Partition: p, At: at, Metadata: strings.Repeat("m", 4000)})
+	simulate(t, func(t *testing.T) {
+		fourth := freeAddr(t)
+		c := newTestCluster(t, 3, func(cfg *Config) {
+			cfg.Peers, cfg.Limits.RetentionEvery = append(cfg.Peers, Peer{Node: 4, Raft: fourth}), 50*time.Millisecond
+			cfg.Broker = map[string]string{"offsets.topic.num.partitions": "1"}
+		})
+		c.topic("t", 20, 1)
+		admin := kadm.NewClient(c.client())
+		_, topicErr := admin.CreateTopic(c.ctx(), 1, 1, pairs(compacted), "c")
+		if found := admin.FindTxnCoordinators(c.ctx(), "x")["x"]; !errors.Is(topicErr, kerr.PolicyViolation) ||
+			!strings.Contains(found.ErrMessage, "dyno cluster upgrade") {
+			t.Errorf("below the level: %v; %+v", topicErr, found)
 		}
-		if err := admin.CommitAllOffsets(c.ctx(), group, list); err != nil {
+		commit := func(group string, at int64) {
+			var list kadm.Offsets
+			for p := range int32(20) {
+				list.Add(kadm.Offset{Topic: "t", Partition: p, At: at, Metadata: strings.Repeat("m", 4000)})
+			}
+			if err := admin.CommitAllOffsets(c.ctx(), group, list); err != nil {
+				t.Fatal(err)
+			}
+		}
+		commit("idle", 7)
+		n, upgraded := c.nodes[0], make(chan error, 1)
+		defer otherNode{level: metadata.LevelNewest}.serve(t, fourth)()
+		go func() {
+			_, err := n.meta.Change(c.ctx(), &metadata.RegisterBroker{
+				// Clients may send requests to any broker.
+				Node: 4, Kafka: c.cfg[0].KafkaAddr, Raft: fourth, Admin: fourth,
+			})
+			if err == nil {
+				_, err = n.Upgrade(c.ctx())
+			}
+			upgraded <- err
+		}()
+		var last int64
+		until(t, "the offsets are compacted by key", func() bool {
+			last++
+			commit("busy", last)
+			h := c.localReplica(1, coordinator.Topic)
+			return h != nil && h.Generation().Horizon > 0
+		})
+		if err := <-upgraded; err != nil {
 			t.Fatal(err)
 		}
-	}
-	commit("idle", 7)
-	n, upgraded := c.nodes[0], make(chan error, 1)
-	defer otherNode{level: metadata.LevelNewest}.serve(t, fourth)()
-	go func() {
-		_, err := n.meta.Change(c.ctx(), &metadata.RegisterBroker{
-			Node: 4, Kafka: c.cfg[0].KafkaAddr, Raft: fourth, Admin: fourth, // clients may send requests to any broker
-		})
-		if err == nil {
-			_, err = n.Upgrade(c.ctx())
+		c.transferLeadership(coordinator.Topic, c.leader(coordinator.Topic, 0)%3+1)
+		for group, want := range map[string]int64{"idle": 7, "busy": last} {
+			got, err := admin.FetchOffsets(c.ctx(), group)
+			if o, _ := got.Lookup("t", 19); err != nil || o.At != want {
+				t.Errorf("the group %s has the offset %d, want %d: %v", group, o.At, want, err)
+			}
 		}
-		upgraded <- err
-	}()
-	var last int64
-	until(t, "the offsets are compacted by key", func() bool {
-		last++
-		commit("busy", last)
-		h := c.localReplica(1, coordinator.Topic)
-		return h != nil && h.Generation().Horizon > 0
 	})
-	if err := <-upgraded; err != nil {
-		t.Fatal(err)
-	}
-	c.transferLeadership(coordinator.Topic, c.leader(coordinator.Topic, 0)%3+1)
-	for group, want := range map[string]int64{"idle": 7, "busy": last} {
-		got, err := admin.FetchOffsets(c.ctx(), group)
-		if o, _ := got.Lookup("t", 19); err != nil || o.At != want {
-			t.Errorf("the group %s has the offset %d, want %d: %v", group, o.At, want, err)
-		}
-	}
 }

@@ -21,6 +21,7 @@ import (
 	"dyno/engine/ids"
 	"dyno/engine/metadata"
 	"dyno/engine/partition"
+	"dyno/internal/memnet"
 	"dyno/wal/vfs"
 )
 
@@ -77,13 +78,11 @@ func outcomeOf(err error) string {
 
 // observeEffects uses a single node with one broker config for a simulated minute.
 func observeEffects(t *testing.T, key string, value int) effects {
-	network := new(memNetwork)
-	c := newTestCluster(t, 1, network.use, func(c *Config) {
+	c := newTestCluster(t, 1, func(c *Config) {
 		c.Peers, c.WAL, c.Limits.RetentionEvery = nil, WALConfig{SegmentBytes: 2 << 20, SpareSegments: 1}, time.Second
 		c.Broker = map[string]string{"log.roll.ms": "1000", "log.cleaner.delete.retention.ms": "2000"}
 		c.Broker[key] = fmt.Sprint(value)
 	})
-	c.options = []kgo.Opt{network.dialer()}
 	c.topic("limits", 1, 1)
 	c.topic("log", 1, 1)
 	c.topic("table", 1, 1, "cleanup.policy", "compact")
@@ -166,6 +165,7 @@ func TestBrokerConfigBounds(t *testing.T) {
 // wantCompressed checks that a node with a compression level stores a record compressed and intact. It runs in real
 // time, because the codecs are pooled, and their channels must not belong to a synctest bubble.
 func wantCompressed(t *testing.T, key string, level int) {
+	useRealClock(t)
 	c := newTestCluster(t, 1, func(c *Config) {
 		c.Peers = nil
 		c.Broker = map[string]string{key: fmt.Sprint(level), "compression.type": strings.Split(key, ".")[1]}
@@ -184,8 +184,10 @@ func wantCompressed(t *testing.T, key string, level int) {
 
 // The protocol has 16 bits for a replication factor. A larger default must not become a small one.
 func TestReplicationFactorDoesNotWrap(t *testing.T) {
-	b := newTestNode(t, func(c *Config) { c.Broker = map[string]string{"default.replication.factor": "65537"} })
-	wantErr(t, "create a topic", autoCreate(testCtx(t), b.client(), "t"), kerr.InvalidReplicationFactor)
+	simulate(t, func(t *testing.T) {
+		b := newTestNode(t, func(c *Config) { c.Broker = map[string]string{"default.replication.factor": "65537"} })
+		wantErr(t, "create a topic", autoCreate(testCtx(t), b.client(), "t"), kerr.InvalidReplicationFactor)
+	})
 }
 
 func TestGoneTimeBounds(t *testing.T) {
@@ -224,7 +226,7 @@ func TestNodeSettingBounds(t *testing.T) {
 				}
 				t.Run(name, func(t *testing.T) {
 					if refusedBounds.MatchString(name) {
-						c := Config{DataDir: testDir, FS: vfs.NewMem(1)}
+						c := Config{DataDir: testDir, FS: vfs.NewMem(1), Network: new(memnet.Network)}
 						set(&c)
 						_, err := Open(c)
 						wantErr(t, "open", err, ErrConfig)

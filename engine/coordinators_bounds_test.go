@@ -24,9 +24,7 @@ type coordinatorBed struct{ *testCluster }
 
 func onCoordinatorBed(t *testing.T, set func(*Config), scenario func(coordinatorBed)) {
 	synctest.Test(t, func(t *testing.T) {
-		network := new(memNetwork)
-		c := newTestCluster(t, 1, network.use, oneTransactionShard, func(c *Config) { c.Peers = nil }, set)
-		c.options = append(c.options, network.dialer())
+		c := newTestCluster(t, 1, oneTransactionShard, func(c *Config) { c.Peers = nil }, set)
 		c.awaitNewestLevel()
 		c.topic("t", 1, 1)
 		scenario(coordinatorBed{c})

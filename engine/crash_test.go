@@ -22,6 +22,7 @@ import (
 	"dyno/engine/partition"
 	"dyno/engine/replica"
 	"dyno/engine/store"
+	"dyno/internal/memnet"
 	"dyno/wal"
 	"dyno/wal/vfs"
 )
@@ -90,7 +91,7 @@ func runCrash(seed uint64) error {
 func (w *crashWorld) config() Config {
 	w.opened++
 	c := Config{
-		DataDir: "d/n", KafkaAddr: "127.0.0.1:0", AdminAddr: "127.0.0.1:0", FS: w.disk,
+		DataDir: "d/n", KafkaAddr: "127.0.0.1:0", AdminAddr: "127.0.0.1:0", FS: w.disk, Network: new(memnet.Network),
 		WAL: WALConfig{SegmentBytes: 64 << 10, BudgetBytes: 128 << 10, SpareSegments: 1, Space: wal.Space(w.opened % 3),
 			MoveEvery: time.Millisecond, TailBytes: 32 << 10},
 		Log: slog.New(slog.DiscardHandler),

@@ -18,25 +18,26 @@ import (
 // On a full disk, produce requests fail with KAFKA_STORAGE_ERROR and reads still work. Producing resumes once space is
 // free. No acknowledged record is lost.
 func TestDiskFull(t *testing.T) {
-	t.Parallel()
-	b := newTestNode(t, func(c *Config) { smallLog(c); c.WAL.BudgetBytes = 1 << 30 })
-	b.topic("keep", 1)
-	b.topic("drop", 1)
-	acked := b.produceUntilFull("keep", "drop")
-	if s := b.node.Status(); !s.DiskFull || !s.Ready {
-		t.Errorf("status: full %v, ready %v", s.DiskFull, s.Ready)
-	}
-	for topic, list := range acked {
-		b.wantBatches(topic, list)
-	}
-	b.mem.SetRoom(1 << 40)
-	until(t, "the disk has room", func() bool { return !b.node.Status().DiskFull })
-	b.topic("new", 1)
-	b.produce("new", 0, "x")
-	b.restart()
-	for topic, list := range acked {
-		b.wantBatches(topic, list)
-	}
+	simulate(t, func(t *testing.T) {
+		b := newTestNode(t, func(c *Config) { smallLog(c); c.WAL.BudgetBytes = 1 << 30 })
+		b.topic("keep", 1)
+		b.topic("drop", 1)
+		acked := b.produceUntilFull("keep", "drop")
+		if s := b.node.Status(); !s.DiskFull || !s.Ready {
+			t.Errorf("status: full %v, ready %v", s.DiskFull, s.Ready)
+		}
+		for topic, list := range acked {
+			b.wantBatches(topic, list)
+		}
+		b.mem.SetRoom(1 << 40)
+		until(t, "the disk has room", func() bool { return !b.node.Status().DiskFull })
+		b.topic("new", 1)
+		b.produce("new", 0, "x")
+		b.restart()
+		for topic, list := range acked {
+			b.wantBatches(topic, list)
+		}
+	})
 }
 
 // A topic can be deleted on a completely full disk, even after a restart or a power cut. Other topics can then use its
@@ -50,24 +51,25 @@ func TestDiskFullDelete(t *testing.T) {
 			}
 		}} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel() // the offloader waits a second between its attempts
-			b := newTestNode(t, func(c *Config) { smallLog(c); c.WAL.BudgetBytes = 1 << 30 })
-			b.topic("keep", 1)
-			b.topic("drop", 1)
-			acked := b.produceUntilFull("keep", "drop")
-			end(b)
-			if _, err := b.admin().DeleteTopic(testCtx(t), "drop"); err != nil {
-				t.Fatalf("delete on a full disk: %v", err)
-			}
-			cl := b.client(byName())
-			until(t, "produce is accepted after the deletion", func() bool {
-				p := b.rawProduce(cl, "keep", 0, testBatch(9999, 8000))
-				if p.ErrorCode != 0 && p.ErrorCode != kerr.KafkaStorageError.Code {
-					t.Fatalf("produce: %v", kerr.ErrorForCode(p.ErrorCode))
+			simulate(t, func(t *testing.T) {
+				b := newTestNode(t, func(c *Config) { smallLog(c); c.WAL.BudgetBytes = 1 << 30 })
+				b.topic("keep", 1)
+				b.topic("drop", 1)
+				acked := b.produceUntilFull("keep", "drop")
+				end(b)
+				if _, err := b.admin().DeleteTopic(testCtx(t), "drop"); err != nil {
+					t.Fatalf("delete on a full disk: %v", err)
 				}
-				return p.ErrorCode == 0
+				cl := b.client(byName())
+				until(t, "produce is accepted after the deletion", func() bool {
+					p := b.rawProduce(cl, "keep", 0, testBatch(9999, 8000))
+					if p.ErrorCode != 0 && p.ErrorCode != kerr.KafkaStorageError.Code {
+						t.Fatalf("produce: %v", kerr.ErrorForCode(p.ErrorCode))
+					}
+					return p.ErrorCode == 0
+				})
+				b.wantBatches("keep", append(acked["keep"], 9999))
 			})
-			b.wantBatches("keep", append(acked["keep"], 9999))
 		})
 	}
 }
@@ -124,26 +126,27 @@ func beNumber(b []byte) (n uint64) {
 // If only the WAL cannot grow, the offloader frees segments by moving their records to partition files. Producers see
 // at most an occasional rejection.
 func TestDiskFullForSegments(t *testing.T) {
-	t.Parallel()
-	var full atomic.Bool
-	b := newTestNode(t, func(c *Config) {
-		smallLog(c)
-		c.WAL.BudgetBytes = 1 << 30
-	}, faulty(func(c vfs.Call) vfs.Fault {
-		if full.Load() && path.Base(path.Dir(c.Name)) == datadir.WALDir && strings.HasSuffix(c.Name, ".tmp") &&
-			c.Op != vfs.OpRemove {
-			return vfs.Fault{Err: syscall.ENOSPC}
+	simulate(t, func(t *testing.T) {
+		var full atomic.Bool
+		b := newTestNode(t, func(c *Config) {
+			smallLog(c)
+			c.WAL.BudgetBytes = 1 << 30
+		}, faulty(func(c vfs.Call) vfs.Fault {
+			if full.Load() && path.Base(path.Dir(c.Name)) == datadir.WALDir && strings.HasSuffix(c.Name, ".tmp") &&
+				c.Op != vfs.OpRemove {
+				return vfs.Fault{Err: syscall.ENOSPC}
+			}
+			return vfs.Fault{}
+		}, nil))
+		b.topic("t", 1)
+		until(t, "the spare segments are ready", func() bool { return !strings.Contains(b.mem.Tree(), ".tmp") })
+		full.Store(true)
+		want := b.fill("t", 0, 500) // the client retries rejected batches
+		b.wantValues("t", 0, 0, want...)
+		if b.node.offloader.Stats().Segments == 0 {
+			t.Error("no segment was offloaded")
 		}
-		return vfs.Fault{}
-	}, nil))
-	b.topic("t", 1)
-	until(t, "the spare segments are ready", func() bool { return !strings.Contains(b.mem.Tree(), ".tmp") })
-	full.Store(true)
-	want := b.fill("t", 0, 500) // the client retries rejected batches
-	b.wantValues("t", 0, 0, want...)
-	if b.node.offloader.Stats().Segments == 0 {
-		t.Error("no segment was offloaded")
-	}
+	})
 }
 
 // An I/O error in the WAL fails the node. Every pending request gets an error instead of an acknowledgement, and the
@@ -151,33 +154,38 @@ func TestDiskFullForSegments(t *testing.T) {
 func TestDiskError(t *testing.T) {
 	for _, op := range []vfs.Op{vfs.OpWrite, vfs.OpDatasync} {
 		t.Run(map[vfs.Op]string{vfs.OpWrite: "write", vfs.OpDatasync: "datasync"}[op], func(t *testing.T) {
-			b, broken, codes := breakDisk(t, op)
-			for _, code := range codes {
-				if code == 0 {
-					t.Error("acknowledged on a broken disk")
+			simulate(t, func(t *testing.T) {
+				b, broken, codes := breakDisk(t, op)
+				for _, code := range codes {
+					if code == 0 {
+						t.Error("acknowledged on a broken disk")
+					}
 				}
-			}
-			if b.node.Err() == nil || b.node.Ready() == nil || b.node.Status().Error == "" {
-				t.Errorf("a failed node: err %v, ready %v", b.node.Err(), b.node.Ready())
-			}
-			resp, err := b.client(byName()).Broker(1).Request(testCtx(t), produceRequest("t", 1, testBatch(50, 100)))
-			if err == nil && resp.(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode == 0 {
-				t.Error("a failed node acknowledged a batch")
-			}
-			b.close()
-			broken.Store(false)
-			b.open()
-			b.wantValues("t", 0, 0, "kept")
+				if b.node.Err() == nil || b.node.Ready() == nil || b.node.Status().Error == "" {
+					t.Errorf("a failed node: err %v, ready %v", b.node.Err(), b.node.Ready())
+				}
+				resp, err := b.client(byName()).Broker(1).Request(testCtx(t),
+					produceRequest("t", 1, testBatch(50, 100)))
+				if err == nil && resp.(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode == 0 {
+					t.Error("a failed node acknowledged a batch")
+				}
+				b.close()
+				broken.Store(false)
+				b.open()
+				b.wantValues("t", 0, 0, "kept")
+			})
 		})
 	}
 }
 
 // The error code identifies a disk failure, so that clients retry on another broker.
 func TestDiskErrorCode(t *testing.T) {
-	_, _, codes := breakDisk(t, vfs.OpDatasync)
-	for _, code := range codes {
-		wantCode(t, "produce on a broken disk", code, kerr.KafkaStorageError)
-	}
+	simulate(t, func(t *testing.T) {
+		_, _, codes := breakDisk(t, vfs.OpDatasync)
+		for _, code := range codes {
+			wantCode(t, "produce on a broken disk", code, kerr.KafkaStorageError)
+		}
+	})
 }
 
 // breakDisk starts a node, makes nine produce requests on several connections wait for one flush, and fails the flush

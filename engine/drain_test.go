@@ -14,9 +14,8 @@ import (
 // and is still listed as a broker during that time. Without clients it stops at once.
 func TestDrainLingers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var network memNetwork
 		lingers := make(chan time.Time, 10)
-		c := newTestCluster(t, 3, network.use, func(cfg *Config) {
+		c := newTestCluster(t, 3, func(cfg *Config) {
 			cfg.Listener = listenerFunc(func(e events.Event) {
 				if d, ok := e.(events.DrainPhase); ok && d.Phase == "linger" {
 					lingers <- time.Now()
@@ -30,7 +29,7 @@ func TestDrainLingers(t *testing.T) {
 		if len(lingers) > 0 {
 			t.Error("the node lingers without clients")
 		}
-		seed := (&testNode{t: t, node: c.nodes[0]}).client(network.dialer()).SeedBrokers()[0]
+		seed := (&testNode{t: t, node: c.nodes[0]}).client().SeedBrokers()[0]
 		brokers := func() int {
 			resp, err := seed.Request(c.ctx(), kmsg.NewPtrMetadataRequest())
 			if err != nil {

@@ -3,7 +3,6 @@ package engine
 import (
 	"errors"
 	"fmt"
-	"net/http"
 	"strings"
 	"sync"
 	"testing"
@@ -13,7 +12,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"dyno/engine/ids"
-	"dyno/engine/transport/transporttest"
 	"dyno/engine/variants"
 	"dyno/wal/vfs"
 )
@@ -43,13 +41,15 @@ func TestSlowDisk(t *testing.T) {
 
 // TestLogOnASlowDisk checks that each WAL sync of a node with SyncWait takes at least that long.
 func TestLogOnASlowDisk(t *testing.T) {
-	const wait = 2 * time.Millisecond
-	b := newTestNode(t, func(c *Config) { c.Experiment = variants.Config{OnlyToMeasure: true, SyncWait: wait} })
-	b.topic("slow", 1)
-	s := b.node.log.Stats()
-	if s.Syncs < 2 || s.SyncTime < time.Duration(s.Syncs-1)*wait { // one sync may be counted but not yet timed
-		t.Errorf("%d syncs took %v, want %v each", s.Syncs, s.SyncTime, wait)
-	}
+	simulate(t, func(t *testing.T) {
+		const wait = 2 * time.Millisecond
+		b := newTestNode(t, func(c *Config) { c.Experiment = variants.Config{OnlyToMeasure: true, SyncWait: wait} })
+		b.topic("slow", 1)
+		s := b.node.log.Stats()
+		if s.Syncs < 2 || s.SyncTime < time.Duration(s.Syncs-1)*wait { // one sync may be counted but not yet timed
+			t.Errorf("%d syncs took %v, want %v each", s.Syncs, s.SyncTime, wait)
+		}
+	})
 }
 
 // workCounts contains the counters that measure the work of a node.
@@ -107,24 +107,32 @@ func TestArmsDoTheWorkTheyStandFor(t *testing.T) {
 			Poll: variants.Poll10ms, Nested: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			variant.OnlyToMeasure = true
-			b := newTestNode(t, func(c *Config) { c.Experiment = variant })
-			b.topic("variant", 1)
-			before := b.node.workCounts()
-			closedLoop(t, "variant", clients, records, func() *kgo.Client {
-				return b.client(kgo.DisableIdempotentWrite())
-			})
-			got := b.node.workCounts().minus(before)
-			nested := uint64(0)
-			if variant.Nested {
-				nested = all
+			test := func(t *testing.T) {
+				variant.OnlyToMeasure = true
+				b := newTestNode(t, func(c *Config) { c.Experiment = variant })
+				b.topic("variant", 1)
+				before := b.node.workCounts()
+				closedLoop(t, "variant", clients, records, func() *kgo.Client {
+					return b.client(kgo.DisableIdempotentWrite())
+				})
+				got := b.node.workCounts().minus(before)
+				nested := uint64(0)
+				if variant.Nested {
+					nested = all
+				}
+				checkWork(t, variant, got, all, nested)
+				if after := b.metrics(); variant.Lock != "" && after["dyno_experiment_requests_total"] != all {
+					t.Errorf("/metrics counts %v requests through the variant", after["dyno_experiment_requests_total"])
+				}
+				if got := len(b.consume("variant", 0, 0, all)); got != all {
+					t.Errorf("%d records", got)
+				}
 			}
-			checkWork(t, variant, got, all, nested)
-			if after := b.metrics(); variant.Lock != "" && after["dyno_experiment_requests_total"] != all {
-				t.Errorf("/metrics counts %v requests through the variant", after["dyno_experiment_requests_total"])
-			}
-			if got := len(b.consume("variant", 0, 0, all)); got != all {
-				t.Errorf("%d records", got)
+			if variant.Lock == variants.LockPartition { // the variant holds a sync.Mutex while it waits for a timer
+				useRealClock(t)
+				test(t)
+			} else {
+				simulate(t, test)
 			}
 		})
 	}
@@ -166,10 +174,10 @@ func checkWork(t *testing.T, variant variants.Config, got workCounts, requests, 
 // TestTheOriginOnThreeNodes runs the baseline variant on three nodes. Every node syncs each entry separately, each
 // request costs a commit in the metadata group, and the replicas are identical.
 func TestTheOriginOnThreeNodes(t *testing.T) {
+	useRealClock(t)
 	t.Parallel()
 	const clients, records, all = 4, 5, 4 * 5
 	c := newTestCluster(t, 3, func(c *Config) {
-		c.AdminAddr = transporttest.FreeAddr(t)
 		c.Experiment = variants.Config{OnlyToMeasure: true, Lock: variants.LockPartition, Batch: variants.BatchSingle,
 			Sync: variants.SyncEach, Poll: variants.Poll10ms, Nested: true}
 	})
@@ -179,7 +187,7 @@ func TestTheOriginOnThreeNodes(t *testing.T) {
 		before = append(before, n.workCounts())
 	}
 	closedLoop(t, "variant", clients, records, func() *kgo.Client { return c.client(kgo.DisableIdempotentWrite()) })
-	same, err := CompareReplicas(testCtx(t), &http.Client{Transport: &http.Transport{DisableKeepAlives: true}},
+	same, err := CompareReplicas(testCtx(t), httpClient(t),
 		c.nodes[0].AdminAddr(), "variant", nil)
 	if err != nil || len(same) != 1 || !same[0].Same || len(same[0].Replicas) != 3 {
 		t.Fatalf("replicas %+v: %v", same, err)
@@ -200,22 +208,24 @@ func TestTheOriginOnThreeNodes(t *testing.T) {
 
 // TestNodesRefuseAnArm checks that a node rejects a variant without OnlyToMeasure.
 func TestNodesRefuseAnArm(t *testing.T) {
-	b := newTestNode(t)
-	b.close()
-	b.cfg.Experiment.Lock = variants.LockRead
-	if n, err := Open(b.cfg); !errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), "only_to_measure") {
-		t.Errorf("opened %v: %v", n, err)
-	}
-	b.cfg.Experiment = variants.Config{}
-	b.open()
-	for name := range b.metrics() {
-		if strings.HasPrefix(name, "dyno_experiment") {
-			t.Errorf("a node without a variant exports %s", name)
+	simulate(t, func(t *testing.T) {
+		b := newTestNode(t)
+		b.close()
+		b.cfg.Experiment.Lock = variants.LockRead
+		if n, err := Open(b.cfg); !errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), "only_to_measure") {
+			t.Errorf("opened %v: %v", n, err)
 		}
-	}
-	b.topic("variant", 1)
-	h := b.node.replicas.Directory.ByName("variant", ids.Partition(0))
-	if h == nil || h.Interceptor != nil || b.node.variant != nil {
-		t.Error("a node in the default configuration has a variant")
-	}
+		b.cfg.Experiment = variants.Config{}
+		b.open()
+		for name := range b.metrics() {
+			if strings.HasPrefix(name, "dyno_experiment") {
+				t.Errorf("a node without a variant exports %s", name)
+			}
+		}
+		b.topic("variant", 1)
+		h := b.node.replicas.Directory.ByName("variant", ids.Partition(0))
+		if h == nil || h.Interceptor != nil || b.node.variant != nil {
+			t.Error("a node in the default configuration has a variant")
+		}
+	})
 }

@@ -11,7 +11,7 @@ import (
 // The controller fences a dead node after nine seconds, even if the leadership loop makes no progress.
 func TestFencingHasItsOwnLoop(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newTestCluster(t, 3, new(memNetwork).use)
+		c := newTestCluster(t, 3)
 		for _, n := range c.nodes {
 			_ = n.leaderLoop.Close()
 		}

@@ -58,18 +58,19 @@ func TestFullCopyOnWriteDisk(t *testing.T) {
 
 // A node starts if partitions/ is an ext4 volume of its own, whose lost+found only root may change.
 func TestLostAndFound(t *testing.T) {
-	t.Parallel()
-	dir := path.Join(testDir, datadir.PartitionsDir, "lost+found")
-	b := newTestNode(t, faulty(func(call vfs.Call) vfs.Fault {
-		if call.Name == dir {
-			return vfs.Fault{Err: fs.ErrPermission}
+	simulate(t, func(t *testing.T) {
+		dir := path.Join(testDir, datadir.PartitionsDir, "lost+found")
+		b := newTestNode(t, faulty(func(call vfs.Call) vfs.Fault {
+			if call.Name == dir {
+				return vfs.Fault{Err: fs.ErrPermission}
+			}
+			return vfs.Fault{}
+		}, nil))
+		if err := b.mem.MkdirAll(dir); err != nil {
+			t.Fatal(err)
 		}
-		return vfs.Fault{}
-	}, nil))
-	if err := b.mem.MkdirAll(dir); err != nil {
-		t.Fatal(err)
-	}
-	b.restart()
+		b.restart()
+	})
 }
 
 // A node that cannot write at all waits for space instead of failing, and keeps its records.
@@ -95,25 +96,26 @@ func TestStartWaitsForSpace(t *testing.T) {
 
 // A follower stores and offloads batches that exceed its own segments.
 func TestFollowerWithSmallSegments(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 2)
-	c.topic("t", 1, 2)
-	small := c.nodes[0].meta.Image().Topics()[0].Partitions[0].Replicas[1].Node
-	c.stop(small)
-	smallLog(&c.cfg[small-1])
-	c.start(small)
-	cl, value := c.client(kgo.ProducerBatchCompression(kgo.NoCompression())), make([]byte, 200<<10)
-	for range 4 {
-		until(t, "both nodes have stored a large batch", func() bool {
-			// The small node refuses the batch while it leads.
-			_, _ = kadm.NewClient(cl).ElectLeaders(c.ctx(), kadm.ElectPreferredReplica, nil)
-			return cl.ProduceSync(c.ctx(), &kgo.Record{Topic: "t", Value: value}).FirstErr() == nil
-		})
-	}
-	until(t, "a large batch is offloaded", func() bool { return c.nodes[small-1].offloader.Stats().Segments > 3 })
-	c.stop(small)
-	c.start(small)
-	c.awaitSameState("t", 1, 2)
+	simulate(t, func(t *testing.T) {
+		c := newTestCluster(t, 2)
+		c.topic("t", 1, 2)
+		small := c.nodes[0].meta.Image().Topics()[0].Partitions[0].Replicas[1].Node
+		c.stop(small)
+		smallLog(&c.cfg[small-1])
+		c.start(small)
+		cl, value := c.newProducer(kgo.ProducerBatchCompression(kgo.NoCompression())), make([]byte, 200<<10)
+		for range 4 {
+			until(t, "both nodes have stored a large batch", func() bool {
+				// The small node refuses the batch while it leads.
+				_, _ = kadm.NewClient(cl).ElectLeaders(c.ctx(), kadm.ElectPreferredReplica, nil)
+				return cl.ProduceSync(c.ctx(), &kgo.Record{Topic: "t", Value: value}).FirstErr() == nil
+			})
+		}
+		until(t, "a large batch is offloaded", func() bool { return c.nodes[small-1].offloader.Stats().Segments > 3 })
+		c.stop(small)
+		c.start(small)
+		c.awaitSameState("t", 1, 2)
+	})
 }
 
 // Deleting a topic frees a full disk although another topic fills the oldest segments of the WAL.

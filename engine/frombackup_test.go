@@ -16,11 +16,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kgo"
-
 	"dyno/engine/ids"
 	"dyno/engine/internal/checksum"
-	"dyno/engine/metadata"
 	"dyno/engine/partition"
 	"dyno/engine/replica"
 )
@@ -134,17 +131,16 @@ func TestFromBackup(t *testing.T) {
 		}, all: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			testFromBackup(t, c.change, c.begun, c.all)
+			simulate(t, func(t *testing.T) {
+				testFromBackup(t, c.change, c.begun, c.all)
+			})
 		})
 	}
 }
 
 func testFromBackup(t *testing.T, change func(*memBackup), begun func(*testCluster, *memBackup), all bool) {
 	c := newTestCluster(t, 3, noAutoRebalance, smallLog)
-	until(t, "the cluster reaches the newest level", func() bool {
-		return c.nodes[0].meta.Image().Level() == metadata.LevelNewest
-	})
+	c.awaitNewestLevel()
 	c.topic("t", 1, 3)
 	fill := func(to ids.Offset) {
 		until(t, "the partition is filled", func() bool { // a deposed leader rejects batches
@@ -204,11 +200,9 @@ func (c *testCluster) moveTo(topic string, nodes ...ids.NodeID) {
 // that, and still takes other partitions from the backup.
 func TestFromBackupNotPlain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		network := new(memNetwork)
-		c := newTestCluster(t, 3, network.use, noAutoRebalance, smallLog, func(c *Config) {
+		c := newTestCluster(t, 3, noAutoRebalance, smallLog, func(c *Config) {
 			c.WAL.MoveEvery, c.Gossip.NewsInterval = 50*time.Millisecond, 0
 		})
-		c.options = []kgo.Opt{network.dialer()}
 		var backups memBackups
 		for _, topic := range []string{"txn", "plain"} {
 			c.topic(topic, 1, 3)

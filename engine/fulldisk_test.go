@@ -34,12 +34,7 @@ func smallDisk(bytes int64) func(*Config) {
 }
 
 func newSmallDiskNode(t *testing.T, bytes int64, set ...func(*Config)) *testNode {
-	network := new(memNetwork)
-	b := newTestNode(t, append([]func(*Config){network.use, smallDisk(bytes), func(c *Config) {
-		c.KafkaAddr, c.AdminAddr = "127.0.0.1:1", "127.0.0.1:2"
-	}}, set...)...)
-	b.options = []kgo.Opt{network.dialer()}
-	return b
+	return newTestNode(t, append([]func(*Config){smallDisk(bytes)}, set...)...)
 }
 
 // fillDisk produces until the node has refused records for several seconds. Then another program takes the last bytes.
@@ -187,12 +182,11 @@ func TestGroupsUseTheReserve(t *testing.T) {
 // newSmallDiskCluster starts three nodes with the topic t. Only the given nodes have small disks. The result produce
 // writes one batch with acks=1 and returns the error code.
 func newSmallDiskCluster(t *testing.T, small ...ids.NodeID) (c *testCluster, first *testNode, produce func() int16) {
-	network := new(memNetwork)
-	c = newTestCluster(t, 3, network.use, smallDisk(1<<30))
+	c = newTestCluster(t, 3, smallDisk(1<<30))
 	for _, id := range small {
 		c.mem[id-1].SetRoom(500 << 10)
 	}
-	b := &testNode{t: t, node: c.nodes[0], options: []kgo.Opt{network.dialer()}}
+	b := &testNode{t: t, node: c.nodes[0]}
 	if _, err := b.admin().CreateTopic(testCtx(t), 2, 3, nil, "t"); err != nil {
 		t.Fatal(err)
 	}
@@ -234,14 +228,13 @@ func TestFullMajorityCanBeFreed(t *testing.T) {
 // blockBehindFullFollowers returns a cluster whose node 1 leads the topic t, and holds more uncommitted records than
 // the full disks of its followers can take.
 func blockBehindFullFollowers(t *testing.T) (c *testCluster, node func(ids.NodeID) *testNode) {
-	network := new(memNetwork)
-	c = newTestCluster(t, 3, network.use, smallDisk(1<<30))
+	c = newTestCluster(t, 3, smallDisk(1<<30))
 	if _, err := c.nodes[0].meta.Change(c.ctx(), &metadata.CreateTopic{Name: "t", ID: ids.TopicID{'t'},
 		Partitions: [][]ids.NodeID{{1, 2, 3}, {1, 2, 3}}}); err != nil {
 		t.Fatal(err)
 	}
 	node = func(id ids.NodeID) *testNode {
-		return &testNode{t: t, node: c.nodes[id-1], options: []kgo.Opt{network.dialer()}}
+		return &testNode{t: t, node: c.nodes[id-1]}
 	}
 	submit := func(batches int) (answered int) {
 		done := make(hosting.Submitted, batches)

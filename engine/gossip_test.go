@@ -7,7 +7,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"net/url"
 	"slices"
 	"strings"
 	"sync"
@@ -17,7 +16,6 @@ import (
 	"dyno/engine/events"
 	"dyno/engine/gossip"
 	"dyno/engine/ids"
-	"dyno/engine/transport/transporttest"
 	"dyno/wal/vfs"
 )
 
@@ -44,19 +42,18 @@ func firstLevel(c *Config) {
 // fakeNode gossips without being a node of the test cluster. It sends no greetings, so the cluster needs firstLevel.
 type fakeNode struct {
 	*gossip.Gossip
-	mu    sync.Mutex
-	gone  bool // guarded by mu; if set, the node sends no messages
-	conns []net.Conn
+	network Network
+	mu      sync.Mutex
+	gone    bool // guarded by mu; if set, the node sends no messages
+	conns   []net.Conn
 }
 
 // fakeNode starts a fakeNode with node 1 as its seed.
 func (c *testCluster) fakeNode(self gossip.Info) *fakeNode {
 	c.t.Helper()
-	l, err := net.Listen("tcp", self.Peer)
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	s := &fakeNode{}
+	l := listen(c.t, self.Peer)
+	s := &fakeNode{network: networkOf(c.t)}
+	var err error
 	s.Gossip, err = gossip.Start(gossip.Config{
 		Self: self, Listener: l, Dial: s.dial, ProbeInterval: c.cfg[0].Gossip.ProbeInterval, Log: c.cfg[0].Log,
 		Seeds: func() []gossip.Seed { return []gossip.Seed{{Node: 1, Peer: c.cfg[0].RaftAddr}} },
@@ -69,8 +66,7 @@ func (c *testCluster) fakeNode(self gossip.Info) *fakeNode {
 }
 
 func (s *fakeNode) dial(ctx context.Context, addr string) (net.Conn, error) {
-	var d net.Dialer
-	c, err := d.DialContext(ctx, "tcp", addr)
+	c, err := s.network.Dial(ctx, addr)
 	if err != nil {
 		return nil, err
 	}
@@ -102,12 +98,12 @@ func (c *testCluster) changeAddress(id ids.NodeID, meanwhile func()) {
 	c.stop(id)
 	meanwhile()
 	cfg := &c.cfg[id-1]
-	cfg.KafkaAddr, cfg.RaftAddr = transporttest.FreeAddr(c.t), transporttest.FreeAddr(c.t)
+	cfg.KafkaAddr, cfg.RaftAddr = freeAddr(c.t), freeAddr(c.t)
 	cfg.Peers = slices.Clone(cfg.Peers)
 	cfg.Peers[id-1].Raft = cfg.RaftAddr
 	opened := make(chan *Node, 1)
 	go func() {
-		n, err := Open(*cfg)
+		n, err := openNode(*cfg)
 		if err != nil {
 			c.t.Error(err)
 		}
@@ -131,91 +127,91 @@ func (c *testCluster) changeAddress(id ids.NodeID, meanwhile func()) {
 
 // TestClusterMoved restarts a node at new addresses. Its peers find it, and it catches up and counts toward majorities.
 func TestClusterMoved(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 3, quickGossip)
-	c.topic("t", 3, 3)
-	c.produce("t", 0, 100)
-	c.changeAddress(3, func() { c.produce("t", 100, 100) })
-	c.stop(1) // the majority now needs node 3
-	c.produce("t", 200, 100)
-	c.consume("t", 300)
-	until(t, "node 3 has all records", func() bool {
-		held := int64(0)
-		for _, h := range c.nodes[2].replicas.List() {
-			held += int64(h.Offsets().HighWatermark)
-		}
-		return held == 300
+	simulate(t, func(t *testing.T) {
+		c := newTestCluster(t, 3, quickGossip)
+		c.topic("t", 3, 3)
+		c.produce("t", 0, 100)
+		c.changeAddress(3, func() { c.produce("t", 100, 100) })
+		c.stop(1) // the majority now needs node 3
+		c.produce("t", 200, 100)
+		c.consume("t", 300)
+		until(t, "node 3 has all records", func() bool {
+			held := int64(0)
+			for _, h := range c.nodes[2].replicas.List() {
+				held += int64(h.Offsets().HighWatermark)
+			}
+			return held == 300
+		})
 	})
 }
 
 // TestClusterMovedWiped is like TestClusterMoved, but the node has lost its log and returns with a new directory.
 func TestClusterMovedWiped(t *testing.T) {
-	t.Parallel()
-	if testing.Short() {
-		t.Skip("waits until replicas have moved")
-	}
-	c := newTestCluster(t, 3, quickGossip)
-	c.topic("t", 3, 3)
-	c.produce("t", 0, 100)
-	c.changeAddress(3, func() {
-		fs := vfs.NewMem(99)
-		c.mem[2], c.cfg[2].FS = fs, fs
-		if err := Format(fs, testDir, "bed", 3, Rejoin); err != nil {
-			t.Fatal(err)
-		}
+	simulate(t, func(t *testing.T) {
+		c := newTestCluster(t, 3, quickGossip)
+		c.topic("t", 3, 3)
+		c.produce("t", 0, 100)
+		c.changeAddress(3, func() {
+			fs := vfs.NewMem(99)
+			c.mem[2], c.cfg[2].FS = fs, fs
+			if err := Format(fs, testDir, "bed", 3, Rejoin); err != nil {
+				t.Fatal(err)
+			}
+		})
+		c.awaitHealthy("t")
+		c.stop(1)
+		c.produce("t", 100, 100)
+		c.consume("t", 200)
 	})
-	c.awaitHealthy("t")
-	c.stop(1)
-	c.produce("t", 100, 100)
-	c.consume("t", 200)
 }
 
 // TestAddressBook checks the precedence of peer addresses. For a node in the metadata, the gossiped address is used,
 // unless it belongs to another data directory or to a node that is gone. The next choice is the address in the
 // metadata, and the last is the address in the configuration.
 func TestAddressBook(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 3, quickGossip, firstLevel)
-	n := c.nodes[0]
-	until(t, "node 2 is alive", func() bool { return c.member(1, 2).State == gossip.Alive })
-	until(t, "the metadata knows node 2", func() bool { // until then node 1 cannot validate gossip about node 2
-		_, known := n.meta.Image().Broker(2)
-		return known
-	})
-	here := c.cfg[1].RaftAddr
-	want := func(what, addr string) {
-		t.Helper()
-		if got, ok := n.peers.Addr(2); !ok || got != addr {
-			t.Errorf("%s: node 2 is at %s, %v; want %s", what, got, ok, addr)
+	simulate(t, func(t *testing.T) {
+		c := newTestCluster(t, 3, quickGossip, firstLevel)
+		n := c.nodes[0]
+		until(t, "node 2 is alive", func() bool { return c.member(1, 2).State == gossip.Alive })
+		until(t, "the metadata knows node 2", func() bool { // until then node 1 cannot validate gossip about node 2
+			_, known := n.meta.Image().Broker(2)
+			return known
+		})
+		here := c.cfg[1].RaftAddr
+		want := func(what, addr string) {
+			t.Helper()
+			if got, ok := n.peers.Addr(2); !ok || got != addr {
+				t.Errorf("%s: node 2 is at %s, %v; want %s", what, got, ok, addr)
+			}
 		}
-	}
-	want("all agree", here)
-	impostor := func(directory, peer string) *fakeNode {
-		g := c.fakeNode(gossip.Info{Cluster: "bed", Node: 2, Incarnation: uint64(time.Now().UnixNano()),
-			Directory: directory, Peer: peer})
-		until(t, "the other node 2 is alive", func() bool { return c.member(1, 2).Peer == peer })
-		return g
-	}
-	other := impostor("another", transporttest.FreeAddr(t))
-	want("another directory", here)
-	_ = other.Close()
-	there := transporttest.FreeAddr(t)
-	other = impostor(n.metaDirectory(t, 2), there)
-	want("a later incarnation with the same directory", there)
-	other.crash()
-	until(t, "the address reverts to the one in the metadata", func() bool {
-		addr, _ := n.peers.Addr(2)
-		return addr == here
-	})
+		want("all agree", here)
+		impostor := func(directory, peer string) *fakeNode {
+			g := c.fakeNode(gossip.Info{Cluster: "bed", Node: 2, Incarnation: uint64(time.Now().UnixNano()),
+				Directory: directory, Peer: peer})
+			until(t, "the other node 2 is alive", func() bool { return c.member(1, 2).Peer == peer })
+			return g
+		}
+		other := impostor("another", freeAddr(t))
+		want("another directory", here)
+		_ = other.Close()
+		there := freeAddr(t)
+		other = impostor(n.metaDirectory(t, 2), there)
+		want("a later incarnation with the same directory", there)
+		other.crash()
+		until(t, "the address reverts to the one in the metadata", func() bool {
+			addr, _ := n.peers.Addr(2)
+			return addr == here
+		})
 
-	c.stop(2)
-	until(t, "node 2 has left", func() bool {
-		return c.member(1, 2).State == gossip.Left || c.member(1, 2).State == gossip.Dead
+		c.stop(2)
+		until(t, "node 2 has left", func() bool {
+			return c.member(1, 2).State == gossip.Left || c.member(1, 2).State == gossip.Dead
+		})
+		want("no gossip from node 2", here)
+		if addr, ok := n.peers.Addr(9); ok {
+			t.Errorf("unknown node has address %s", addr)
+		}
 	})
-	want("no gossip from node 2", here)
-	if addr, ok := n.peers.Addr(9); ok {
-		t.Errorf("unknown node has address %s", addr)
-	}
 }
 
 func (n *Node) metaDirectory(t *testing.T, id ids.NodeID) string {
@@ -230,190 +226,180 @@ func (n *Node) metaDirectory(t *testing.T, id ids.NodeID) string {
 // TestGossipShown checks that the admin pages show the gossip state of a node that starts and crashes, and that gossip
 // does not change the brokers in the metadata.
 func TestGossipShown(t *testing.T) {
-	t.Parallel()
-	var mu sync.Mutex
-	var saw []string // states of node 4, as node 1 sees them
-	c := newTestCluster(t, 3, quickGossip, firstLevel, func(cfg *Config) {
-		cfg.Rack = "r1"
-		cfg.Listener = listenerFunc(func(e events.Event) {
-			if e, ok := e.(events.MemberChanged); ok && e.Node == 4 && cfg.Peers[0].Raft == cfg.RaftAddr {
-				mu.Lock()
-				defer mu.Unlock()
-				saw = append(saw, e.State)
-			}
+	simulate(t, func(t *testing.T) {
+		var mu sync.Mutex
+		var saw []string // states of node 4, as node 1 sees them
+		c := newTestCluster(t, 3, quickGossip, firstLevel, func(cfg *Config) {
+			cfg.Rack = "r1"
+			cfg.Listener = listenerFunc(func(e events.Event) {
+				if e, ok := e.(events.MemberChanged); ok && e.Node == 4 && cfg.Peers[0].Raft == cfg.RaftAddr {
+					mu.Lock()
+					defer mu.Unlock()
+					saw = append(saw, e.State)
+				}
+			})
 		})
-	})
-	c.topic("t", 4, 3)
-	c.produce("t", 0, 100)
-	load := c.nodes[0].pages.LoadMeter()
-	load()
-	until(t, "node 1 leads a partition and receives records", func() bool {
-		// other nodes may still hold its leaderships at first
-		c.produce("t", 100, 400)
-		l := load()
-		return l.Replicas == 4 && l.Leaders > 0 && l.InBytes > 0 && l.DiskFree > 0
-	})
-	fourth := c.fakeNode(gossip.Info{Cluster: "bed", Node: 4, Incarnation: 1, Directory: "d",
-		Peer: transporttest.FreeAddr(t)})
-	for id := ids.NodeID(2); id <= 4; id++ {
-		until(t, "node 1 sees all nodes as alive", func() bool { return c.member(1, id).State == gossip.Alive })
-	}
-	fourth.crash()
-	until(t, "node 4 is dead", func() bool { return c.member(1, 4).State == gossip.Dead })
-	var s ClusterStatus
-	if err := json.Unmarshal([]byte(c.page(1, "/cluster")), &s); err != nil {
-		t.Fatal(err)
-	}
-	if len(s.Gossip) != 4 || s.Gossip[3].State != gossip.Dead || s.Gossip[3].Since.IsZero() ||
-		s.Gossip[1].Kafka != c.cfg[1].KafkaAddr ||
-		s.Gossip[1].Rack != "r1" || s.Gossip[1].Peer != c.cfg[1].RaftAddr {
-		t.Errorf("gossip %+v", s.Gossip)
-	}
-	if len(s.Brokers) != 3 {
-		t.Errorf("gossip changed the list of brokers: %+v", s.Brokers)
-	}
-	until(t, "the metrics report the dead node", func() bool {
-		page := c.page(1, "/metrics")
-		return strings.Contains(page, `dyno_gossip_members{state="alive"} 3`+"\n") &&
-			strings.Contains(page, `dyno_gossip_members{state="dead"} 1`+"\n")
-	})
-	until(t, "events report the state changes", func() bool {
-		mu.Lock()
-		defer mu.Unlock()
-		// A slow machine may add earlier suspect events.
-		return len(saw) >= 3 && slices.Equal(saw[len(saw)-3:], []string{"alive", "suspect", "dead"})
+		c.topic("t", 4, 3)
+		c.produce("t", 0, 100)
+		load := c.nodes[0].pages.LoadMeter()
+		load()
+		until(t, "node 1 leads a partition and receives records", func() bool {
+			// other nodes may still hold its leaderships at first
+			c.produce("t", 100, 400)
+			l := load()
+			return l.Replicas == 4 && l.Leaders > 0 && l.InBytes > 0 && l.DiskFree > 0
+		})
+		fourth := c.fakeNode(gossip.Info{Cluster: "bed", Node: 4, Incarnation: 1, Directory: "d",
+			Peer: freeAddr(t)})
+		for id := ids.NodeID(2); id <= 4; id++ {
+			until(t, "node 1 sees all nodes as alive", func() bool { return c.member(1, id).State == gossip.Alive })
+		}
+		fourth.crash()
+		until(t, "node 4 is dead", func() bool { return c.member(1, 4).State == gossip.Dead })
+		var s ClusterStatus
+		if err := json.Unmarshal([]byte(c.page(1, "/cluster")), &s); err != nil {
+			t.Fatal(err)
+		}
+		if len(s.Gossip) != 4 || s.Gossip[3].State != gossip.Dead || s.Gossip[3].Since.IsZero() ||
+			s.Gossip[1].Kafka != c.cfg[1].KafkaAddr ||
+			s.Gossip[1].Rack != "r1" || s.Gossip[1].Peer != c.cfg[1].RaftAddr {
+			t.Errorf("gossip %+v", s.Gossip)
+		}
+		if len(s.Brokers) != 3 {
+			t.Errorf("gossip changed the list of brokers: %+v", s.Brokers)
+		}
+		until(t, "the metrics report the dead node", func() bool {
+			page := c.page(1, "/metrics")
+			return strings.Contains(page, `dyno_gossip_members{state="alive"} 3`+"\n") &&
+				strings.Contains(page, `dyno_gossip_members{state="dead"} 1`+"\n")
+		})
+		until(t, "events report the state changes", func() bool {
+			mu.Lock()
+			defer mu.Unlock()
+			return slices.Equal(saw, []string{"alive", "suspect", "dead"})
+		})
 	})
 }
 
 func (c *testCluster) page(id ids.NodeID, path string) string {
 	c.t.Helper()
-	resp, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(&http.Request{
-		Method: http.MethodGet, Header: http.Header{},
-		URL: &url.URL{Scheme: "http", Host: c.nodes[id-1].AdminAddr(), Path: path},
-	})
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	defer resp.Body.Close()
-	b, err := io.ReadAll(resp.Body)
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	return string(b)
+	_, body := fetchPage(c.t, http.MethodGet, c.nodes[id-1].AdminAddr(), path)
+	return body
 }
 
 // TestGossipHint checks that followers forget their leader when gossip declares it dead. If the leader is in fact
 // alive, the followers find it again, and it is not fenced.
 func TestGossipHint(t *testing.T) {
-	t.Parallel()
-	forgot := make(chan ids.NodeID, 1000)
-	c := newTestCluster(t, 3, func(cfg *Config) {
-		self := cfg.RaftAddr
-		cfg.Listener = listenerFunc(func(e events.Event) {
-			if e, ok := e.(events.LeaderChanged); ok && e.Group == ids.MetadataGroup && e.Leader == 0 {
-				at := slices.IndexFunc(cfg.Peers, func(p Peer) bool { return p.Raft == self })
-				forgot <- cfg.Peers[at].Node
-			}
-		})
-	})
-	hint := func(n *Node, state gossip.State) {
-		n.peers.MemberChanged(gossip.Member{Info: gossip.Info{Node: n.meta.Controller()}, State: state})
-	}
-	follower := func() *Node {
-		until(t, "there is a leader", func() bool { return c.nodes[0].meta.Controller() != 0 })
-		return c.nodes[c.nodes[0].meta.Controller()%3]
-	}
-	// A concurrent heartbeat from the leader can cancel the hint before it is observed, so the hint is retried.
-	forgetsAfter := func(state gossip.State, tries int) bool {
-		for range tries {
-			n := follower()
-			for len(forgot) > 0 {
-				<-forgot
-			}
-			hint(n, state)
-			select {
-			case at := <-forgot:
-				if at == n.ID() {
-					return true
+	simulate(t, func(t *testing.T) {
+		forgot := make(chan ids.NodeID, 1000)
+		c := newTestCluster(t, 3, func(cfg *Config) {
+			self := cfg.RaftAddr
+			cfg.Listener = listenerFunc(func(e events.Event) {
+				if e, ok := e.(events.LeaderChanged); ok && e.Group == ids.MetadataGroup && e.Leader == 0 {
+					at := slices.IndexFunc(cfg.Peers, func(p Peer) bool { return p.Raft == self })
+					forgot <- cfg.Peers[at].Node
 				}
-			case <-time.After(100 * time.Millisecond):
+			})
+		})
+		hint := func(n *Node, state gossip.State) {
+			n.peers.MemberChanged(gossip.Member{Info: gossip.Info{Node: n.meta.Controller()}, State: state})
+		}
+		follower := func() *Node {
+			until(t, "there is a leader", func() bool { return c.nodes[0].meta.Controller() != 0 })
+			return c.nodes[c.nodes[0].meta.Controller()%3]
+		}
+		// A concurrent heartbeat from the leader can cancel the hint before it is observed, so the hint is retried.
+		forgetsAfter := func(state gossip.State, tries int) bool {
+			for range tries {
+				n := follower()
+				for len(forgot) > 0 {
+					<-forgot
+				}
+				hint(n, state)
+				select {
+				case at := <-forgot:
+					if at == n.ID() {
+						return true
+					}
+				case <-time.After(100 * time.Millisecond):
+				}
+			}
+			return false
+		}
+		if forgetsAfter(gossip.Suspect, 3) || forgetsAfter(gossip.Left, 3) {
+			t.Error("a follower forgot a leader that is suspect or has left")
+		}
+		if !forgetsAfter(gossip.Dead, 50) {
+			t.Error("a follower did not forget a dead leader")
+		}
+		for _, n := range c.nodes {
+			until(t, "the leader is known again", func() bool { return n.meta.Controller() != 0 })
+			for _, b := range n.ClusterStatus().Brokers {
+				if b.State != "serving" {
+					t.Errorf("node %d is %s: gossip fenced it", b.Node, b.State)
+				}
 			}
 		}
-		return false
-	}
-	if forgetsAfter(gossip.Suspect, 3) || forgetsAfter(gossip.Left, 3) {
-		t.Error("a follower forgot a leader that is suspect or has left")
-	}
-	if !forgetsAfter(gossip.Dead, 50) {
-		t.Error("a follower did not forget a dead leader")
-	}
-	for _, n := range c.nodes {
-		until(t, "the leader is known again", func() bool { return n.meta.Controller() != 0 })
-		for _, b := range n.ClusterStatus().Brokers {
-			if b.State != "serving" {
-				t.Errorf("node %d is %s: gossip fenced it", b.Node, b.State)
-			}
-		}
-	}
+	})
 }
 
 // TestGossipForeign checks that a node of another cluster cannot join through the gossip port.
 func TestGossipForeign(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 3)
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	g, err := gossip.Start(gossip.Config{
-		Self:     gossip.Info{Cluster: "other", Node: 7, Incarnation: 1, Peer: l.Addr().String()},
-		Listener: l, Dial: c.nodes[0].peers.Dial, Log: c.cfg[0].Log,
-		Seeds: func() []gossip.Seed { return []gossip.Seed{{Node: 1, Peer: c.cfg[0].RaftAddr}} },
+	simulate(t, func(t *testing.T) {
+		c := newTestCluster(t, 3)
+		l := listen(t, "127.0.0.1:0")
+		g, err := gossip.Start(gossip.Config{
+			Self:     gossip.Info{Cluster: "other", Node: 7, Incarnation: 1, Peer: l.Addr().String()},
+			Listener: l, Dial: c.nodes[0].peers.Dial, Log: c.cfg[0].Log,
+			Seeds: func() []gossip.Seed { return []gossip.Seed{{Node: 1, Peer: c.cfg[0].RaftAddr}} },
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer g.Close()
+		until(t, "the foreign node is rejected", func() bool {
+			return strings.Contains(c.page(1, "/metrics"), `dyno_gossip_refused_total{reason="foreign_cluster"} 1`)
+		})
+		if m := c.member(1, 7); m.Node != 0 {
+			t.Errorf("the foreign node is a member: %+v", m)
+		}
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer g.Close()
-	until(t, "the foreign node is rejected", func() bool {
-		return strings.Contains(c.page(1, "/metrics"), `dyno_gossip_refused_total{reason="foreign_cluster"} 1`)
-	})
-	if m := c.member(1, 7); m.Node != 0 {
-		t.Errorf("the foreign node is a member: %+v", m)
-	}
 }
 
 // TestGossipTLS checks that gossip is readable on the wire without TLS, and unreadable with TLS.
 func TestGossipTLS(t *testing.T) {
 	t.Parallel()
-	ca := testCA(t)
 	for name, secure := range map[string]bool{"plain": false, "tls": true} {
 		t.Run(name, func(t *testing.T) {
-			var all recorder
-			c := newTestCluster(t, 3, quickGossip, func(cfg *Config) {
-				cfg.Rack = "the-rack-of-a-test"
-				if secure {
-					cfg.PeerTLS = ca.config(t)
+			simulate(t, func(t *testing.T) {
+				var all recorder
+				ca := testCA(t)
+				c := newTestCluster(t, 3, quickGossip, func(cfg *Config) {
+					cfg.Rack = "the-rack-of-a-test"
+					if secure {
+						cfg.PeerTLS = ca.config(t)
+					}
+					peer := cfg.RaftAddr
+					cfg.RaftAddr = freeAddr(t)
+					all.proxy(t, peer, cfg.RaftAddr)
+				})
+				for _, at := range c.all() {
+					for _, of := range c.all() {
+						until(t, "all nodes see each other as alive", func() bool {
+							return c.member(at, of).State == gossip.Alive
+						})
+					}
 				}
-				peer := cfg.RaftAddr
-				cfg.RaftAddr = transporttest.FreeAddr(t)
-				all.proxy(t, peer, cfg.RaftAddr)
+				packets := func() uint64 { return c.nodes[0].peers.Gossip.Stats().PacketsIn }
+				before := packets()
+				until(t, "more gossip packets arrive", func() bool { return packets() > before+4 })
+				c.stop(c.all()...)
+				for _, text := range []string{gossip.Magic, "the-rack-of-a-test", c.cfg[0].KafkaAddr, "@127."} {
+					if got := all.contains(text); got == secure {
+						t.Errorf("%q on the wire: %v", text, got)
+					}
+				}
 			})
-			for _, at := range c.all() {
-				for _, of := range c.all() {
-					until(t, "all nodes see each other as alive", func() bool {
-						return c.member(at, of).State == gossip.Alive
-					})
-				}
-			}
-			packets := func() uint64 { return c.nodes[0].peers.Gossip.Stats().PacketsIn }
-			before := packets()
-			until(t, "more gossip packets arrive", func() bool { return packets() > before+4 })
-			c.stop(c.all()...)
-			for _, text := range []string{gossip.Magic, "the-rack-of-a-test", c.cfg[0].KafkaAddr, "@127."} {
-				if got := all.contains(text); got == secure {
-					t.Errorf("%q on the wire: %v", text, got)
-				}
-			}
 		})
 	}
 }
@@ -440,10 +426,7 @@ func (r *recorder) contains(text string) bool {
 // proxy forwards connections from one address to another until the test ends.
 func (r *recorder) proxy(t *testing.T, from, to string) {
 	t.Helper()
-	l, err := net.Listen("tcp", from)
-	if err != nil {
-		t.Fatal(err)
-	}
+	l := listen(t, from)
 	var wg sync.WaitGroup
 	t.Cleanup(func() { _ = l.Close(); wg.Wait() })
 	pass := func(dst, src net.Conn) {
@@ -457,11 +440,12 @@ func (r *recorder) proxy(t *testing.T, from, to string) {
 			if err != nil {
 				return
 			}
-			out, err := net.Dial("tcp", to)
+			out, err := networkOf(t).Dial(t.Context(), to)
 			if err != nil {
 				_ = in.Close()
 				continue
 			}
+			context.AfterFunc(t.Context(), func() { _ = in.Close() })
 			wg.Go(func() { pass(out, in) })
 			wg.Go(func() { pass(in, out) })
 		}

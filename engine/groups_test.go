@@ -40,6 +40,7 @@ func (w *worker) run(c *testCluster) {
 // handled, and no committed offset decreases.
 func TestGroupsOutliveTheirCoordinator(t *testing.T) {
 	t.Parallel()
+	useRealClock(t)
 	c := newTestCluster(t, 3, func(cfg *Config) {
 		cfg.Broker = map[string]string{"group.initial.rebalance.delay.ms": "100"}
 	})
@@ -102,123 +103,137 @@ func TestGroupsOutliveTheirCoordinator(t *testing.T) {
 // TestCoordinatorIsWaitedFor sends the first FindCoordinator request, which creates the offsets topic. The request must
 // wait at least a second for the new partition's leader before it fails.
 func TestCoordinatorIsWaitedFor(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 3)
-	req := kmsg.NewPtrFindCoordinatorRequest()
-	req.CoordinatorKeys = []string{"g"}
-	asked := time.Now()
-	resp, err := c.client().Broker(1).Request(c.ctx(), req)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if found := resp.(*kmsg.FindCoordinatorResponse).Coordinators[0]; found.ErrorCode != 0 &&
-		time.Since(asked) < time.Second {
-		t.Error(kerr.ErrorForCode(found.ErrorCode))
-	}
+	simulate(t, func(t *testing.T) {
+		c := newTestCluster(t, 3)
+		req := kmsg.NewPtrFindCoordinatorRequest()
+		req.CoordinatorKeys = []string{"g"}
+		asked := time.Now()
+		resp, err := c.client().Broker(1).Request(c.ctx(), req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if found := resp.(*kmsg.FindCoordinatorResponse).Coordinators[0]; found.ErrorCode != 0 &&
+			time.Since(asked) < time.Second {
+			t.Error(kerr.ErrorForCode(found.ErrorCode))
+		}
+	})
 }
 
 // TestOnlyCoordinatorsWriteToTheirTopic checks that the offsets topic is created for the first group, is marked as
 // internal, and rejects records from clients.
 func TestOnlyCoordinatorsWriteToTheirTopic(t *testing.T) {
-	b := newTestNode(t)
-	adm := kadm.NewClient(b.client())
-	err := adm.CommitAllOffsets(t.Context(), "g", kadm.OffsetsFromRecords(kgo.Record{Topic: "t"}))
-	if !errors.Is(err, kerr.UnknownTopicOrPartition) {
-		t.Errorf("commit for an unknown topic: %v", err)
-	}
-	if c := adm.FindGroupCoordinators(t.Context(), "g")["g"]; c.Err != nil || c.NodeID != 1 {
-		t.Errorf("%+v", c)
-	}
-	list, err := adm.ListTopicsWithInternal(t.Context())
-	if err != nil || !list[coordinator.Topic].IsInternal || len(list[coordinator.Topic].Partitions) != 50 {
-		t.Errorf("%+v, %v", list, err)
-	}
-	err = b.client().ProduceSync(t.Context(), &kgo.Record{Topic: coordinator.Topic, Value: []byte("x")}).FirstErr()
-	if !errors.Is(err, kerr.InvalidTopicException) {
-		t.Errorf("produce to the offsets topic: %v", err)
-	}
+	simulate(t, func(t *testing.T) {
+		b := newTestNode(t)
+		adm := kadm.NewClient(b.client())
+		err := adm.CommitAllOffsets(t.Context(), "g", kadm.OffsetsFromRecords(kgo.Record{Topic: "t"}))
+		if !errors.Is(err, kerr.UnknownTopicOrPartition) {
+			t.Errorf("commit for an unknown topic: %v", err)
+		}
+		if c := adm.FindGroupCoordinators(t.Context(), "g")["g"]; c.Err != nil || c.NodeID != 1 {
+			t.Errorf("%+v", c)
+		}
+		list, err := adm.ListTopicsWithInternal(t.Context())
+		if err != nil || !list[coordinator.Topic].IsInternal || len(list[coordinator.Topic].Partitions) != 50 {
+			t.Errorf("%+v, %v", list, err)
+		}
+		err = b.client().ProduceSync(t.Context(), &kgo.Record{Topic: coordinator.Topic, Value: []byte("x")}).FirstErr()
+		if !errors.Is(err, kerr.InvalidTopicException) {
+			t.Errorf("produce to the offsets topic: %v", err)
+		}
+	})
 }
 
 // TestRetentionKeepsOffsets checks that, as in Kafka, the offsets topic accepts a retention config but ignores it.
 func TestRetentionKeepsOffsets(t *testing.T) {
-	b := newTestNode(t)
-	b.topic("t", 1)
-	offsets := kadm.OffsetsFromRecords(kgo.Record{Topic: "t", Offset: 4})
-	if err := b.admin().CommitAllOffsets(t.Context(), "g", offsets); err != nil {
-		t.Fatal(err)
-	}
-	if err := b.setTopic(coordinator.Topic, "retention.bytes", "0"); err != nil {
-		t.Fatal(err)
-	}
-	b.node.retention.Round(t.Context())
-	b.restart()
-	got, err := b.admin().FetchOffsets(t.Context(), "g")
-	if o, _ := got.Lookup("t", 0); err != nil || o.At != 5 {
-		t.Errorf("got %+v, %v; want offset 5", got, err)
-	}
+	simulate(t, func(t *testing.T) {
+		b := newTestNode(t)
+		b.topic("t", 1)
+		offsets := kadm.OffsetsFromRecords(kgo.Record{Topic: "t", Offset: 4})
+		if err := b.admin().CommitAllOffsets(t.Context(), "g", offsets); err != nil {
+			t.Fatal(err)
+		}
+		if err := b.setTopic(coordinator.Topic, "retention.bytes", "0"); err != nil {
+			t.Fatal(err)
+		}
+		b.node.retention.Round(t.Context())
+		b.restart()
+		got, err := b.admin().FetchOffsets(t.Context(), "g")
+		if o, _ := got.Lookup("t", 0); err != nil || o.At != 5 {
+			t.Errorf("got %+v, %v; want offset 5", got, err)
+		}
+	})
 }
 
 // TestRegexMatchesInternalTopics subscribes by a regular expression that the coordinator evaluates.
 func TestRegexMatchesInternalTopics(t *testing.T) {
-	b := newTestNode(t)
-	if _, err := b.admin().FetchOffsets(t.Context(), "g"); err != nil { // It retries until the group is loaded.
-		t.Fatal(err)
-	}
-	req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
-	req.Group, req.MemberID, req.RebalanceTimeoutMillis, req.SubscribedTopicRegex = "g", "m", 60_000, new("__.*")
-	req.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
-	resp, err := req.RequestWith(t.Context(), b.client())
-	if err != nil || resp.Assignment == nil || len(resp.Assignment.Topics) != 1 {
-		t.Errorf("got %+v, %v; want the offsets topic", resp, err)
-	}
+	simulate(t, func(t *testing.T) {
+		b := newTestNode(t)
+		if _, err := b.admin().FetchOffsets(t.Context(), "g"); err != nil { // It retries until the group is loaded.
+			t.Fatal(err)
+		}
+		req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
+		req.Group, req.MemberID, req.RebalanceTimeoutMillis, req.SubscribedTopicRegex = "g", "m", 60_000, new("__.*")
+		req.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
+		resp, err := req.RequestWith(t.Context(), b.client())
+		if err != nil || resp.Assignment == nil || len(resp.Assignment.Topics) != 1 {
+			t.Errorf("got %+v, %v; want the offsets topic", resp, err)
+		}
+	})
 }
 
 // TestOffsetsOfATopicMadeAgain checks that a recreated topic does not inherit the committed offsets of the deleted
 // topic.
 func TestOffsetsOfATopicMadeAgain(t *testing.T) {
-	b := newTestNode(t)
-	adm := kadm.NewClient(b.client())
-	committed := func() int64 {
-		t.Helper()
-		got, err := adm.FetchOffsetsForTopics(t.Context(), "g", "t")
-		o, ok := got.Lookup("t", 0)
-		if err != nil || !ok || o.Err != nil {
-			t.Fatalf("offset: %+v, %v", o, err)
+	simulate(t, func(t *testing.T) {
+		b := newTestNode(t)
+		adm := kadm.NewClient(b.client())
+		committed := func() int64 {
+			t.Helper()
+			got, err := adm.FetchOffsetsForTopics(t.Context(), "g", "t")
+			o, ok := got.Lookup("t", 0)
+			if err != nil || !ok || o.Err != nil {
+				t.Fatalf("offset: %+v, %v", o, err)
+			}
+			return o.At
 		}
-		return o.At
-	}
-	b.topic("t", 1)
-	err := adm.CommitAllOffsets(t.Context(), "g", kadm.OffsetsFromRecords(kgo.Record{Topic: "t", Offset: 4}))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if at := committed(); at != 5 {
-		t.Fatalf("offset %d is committed, want 5", at)
-	}
-	if _, err := adm.DeleteTopic(t.Context(), "t"); err != nil {
-		t.Fatal(err)
-	}
-	b.topic("t", 1)
-	if at := committed(); at != -1 {
-		t.Errorf("the new topic has offset %d, want none", at)
-	}
+		b.topic("t", 1)
+		err := adm.CommitAllOffsets(t.Context(), "g", kadm.OffsetsFromRecords(kgo.Record{Topic: "t", Offset: 4}))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if at := committed(); at != 5 {
+			t.Fatalf("offset %d is committed, want 5", at)
+		}
+		if _, err := adm.DeleteTopic(t.Context(), "t"); err != nil {
+			t.Fatal(err)
+		}
+		b.topic("t", 1)
+		if at := committed(); at != -1 {
+			t.Errorf("the new topic has offset %d, want none", at)
+		}
+	})
 }
 
 // TestGroupsNotLoaded checks that a node does not list groups while it leads an offsets partition that it has not
 // loaded.
 func TestGroupsNotLoaded(t *testing.T) {
-	b := newTestNode(t)
-	b.topic("t", 1)
-	o := kadm.Offsets{}
-	o.Add(kadm.Offset{Topic: "t", LeaderEpoch: -1})
-	if err := b.admin().CommitAllOffsets(testCtx(t), "g", o); err != nil {
-		t.Fatal(err)
-	}
-	until(t, "the group is listed", func() bool { s, err := b.node.groups.Shards(); return err == nil && len(s) > 0 })
-	if err := b.node.groups.Close(); err != nil { // as if the partitions were not loaded yet
-		t.Fatal(err)
-	}
-	if s, err := b.node.groups.Shards(); !errors.Is(err, coordinator.ErrLoading) {
-		t.Errorf("%d shards, %v", len(s), err)
-	}
+	simulate(t, func(t *testing.T) {
+		b := newTestNode(t)
+		b.topic("t", 1)
+		o := kadm.Offsets{}
+		o.Add(kadm.Offset{Topic: "t", LeaderEpoch: -1})
+		if err := b.admin().CommitAllOffsets(testCtx(t), "g", o); err != nil {
+			t.Fatal(err)
+		}
+		until(t, "the group is listed", func() bool {
+			s, err := b.node.groups.Shards()
+			return err == nil && len(s) > 0
+		})
+		if err := b.node.groups.Close(); err != nil { // as if the partitions were not loaded yet
+			t.Fatal(err)
+		}
+		if s, err := b.node.groups.Shards(); !errors.Is(err, coordinator.ErrLoading) {
+			t.Errorf("%d shards, %v", len(s), err)
+		}
+	})
 }

@@ -1,13 +1,10 @@
 package engine
 
 import (
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"math"
-	"net"
 	"net/http"
 	"regexp"
 	"strconv"
@@ -26,17 +23,10 @@ import (
 )
 
 // healthCluster is a cluster of three nodes in a synctest bubble.
-type healthCluster struct {
-	*testCluster
-	network *memNetwork
-}
+type healthCluster struct{ *testCluster }
 
 func newHealthCluster(t *testing.T) healthCluster {
-	network, port := new(memNetwork), 0
-	return healthCluster{newTestCluster(t, 3, network.use, func(c *Config) {
-		port++
-		c.AdminAddr, c.Gossip.NewsInterval = "127.0.0.1:"+strconv.Itoa(port), 0
-	}), network}
+	return healthCluster{newTestCluster(t, 3, func(c *Config) { c.Gossip.NewsInterval = 0 })}
 }
 
 func (c healthCluster) get(id ids.NodeID, path string) string {
@@ -50,18 +40,7 @@ func (c healthCluster) get(id ids.NodeID, path string) string {
 
 func (c healthCluster) request(id ids.NodeID, path string) (int, string) {
 	c.t.Helper()
-	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true,
-		DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) { return c.network.Dial(ctx, addr) }}}
-	resp, err := client.Get("http://" + c.cfg[id-1].AdminAddr + path)
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	defer resp.Body.Close()
-	body, err := io.ReadAll(resp.Body)
-	if err != nil {
-		c.t.Fatalf("%s: %s %v\n%s", path, resp.Status, err, body)
-	}
-	return resp.StatusCode, string(body)
+	return fetchPage(c.t, http.MethodGet, c.cfg[id-1].AdminAddr, path)
 }
 
 // after lets time pass, and checks the summary that a node then shows.
@@ -87,7 +66,7 @@ func (c healthCluster) sum(series string, nodes ...ids.NodeID) (sum float64) {
 }
 
 func (c healthCluster) write(topic string, n int) {
-	cl := c.client(c.network.dialer(), kgo.DefaultProduceTopic(topic), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	cl := c.newProducer(kgo.DefaultProduceTopic(topic), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	defer cl.Close()
 	for range n {
 		if err := cl.ProduceSync(c.ctx(), kgo.StringRecord("value")).FirstErr(); err != nil {
@@ -100,7 +79,7 @@ func (c healthCluster) write(topic string, n int) {
 func TestHealthOfTopicsAndGroups(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newHealthCluster(t)
-		cl := c.client(c.network.dialer(), kgo.ConsumeTopics("t"))
+		cl := c.client(withoutDelay(t), kgo.ConsumeTopics("t"))
 		adm := kadm.NewClient(cl)
 		if _, err := adm.CreateTopic(c.ctx(), 1, 1, nil, "t"); err != nil {
 			t.Fatal(err)
@@ -146,14 +125,11 @@ func TestHealthOfTopicsAndGroups(t *testing.T) {
 
 // singleHealthNode is a healthCluster of one node, whose transactions last at most a minute.
 func singleHealthNode(t *testing.T) healthCluster {
-	network := new(memNetwork)
-	c := healthCluster{newTestCluster(t, 1, network.use, func(c *Config) {
-		c.AdminAddr, c.Peers, c.Gossip.NewsInterval, c.WAL.MoveEvery = "127.0.0.1:1", nil, 0, time.Second
+	return healthCluster{newTestCluster(t, 1, func(c *Config) {
+		c.Peers, c.Gossip.NewsInterval, c.WAL.MoveEvery = nil, 0, time.Second
 		c.Broker = map[string]string{"transaction.max.timeout.ms": "60000", "offsets.topic.num.partitions": "1",
 			"transaction.state.log.num.partitions": "1"}
-	}), network}
-	c.options = []kgo.Opt{network.dialer()}
-	return c
+	})}
 }
 
 func (c healthCluster) commit(group, topic string, at int64) {
@@ -244,7 +220,7 @@ func TestHealthOfCompaction(t *testing.T) {
 func TestHealthDuringAnOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newHealthCluster(t)
-		if _, err := kadm.NewClient(c.client(c.network.dialer())).CreateTopic(c.ctx(), 3, 3, nil, "t"); err != nil {
+		if _, err := kadm.NewClient(c.client()).CreateTopic(c.ctx(), 3, 3, nil, "t"); err != nil {
 			t.Fatal(err)
 		}
 		c.write("t", 5)

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"io"
 	"maps"
-	"net"
 	"net/http"
 	"os"
 	"regexp"
@@ -20,26 +19,7 @@ import (
 // get requests a page from the admin address and returns the status and body.
 func (b *testNode) get(page string) (int, string) {
 	b.t.Helper()
-	return b.fetchPage(http.MethodGet, page)
-}
-
-func (b *testNode) fetchPage(method, page string) (int, string) {
-	b.t.Helper()
-	req, err := http.NewRequestWithContext(testCtx(b.t), method, "http://"+b.node.AdminAddr()+page, nil)
-	if err != nil {
-		b.t.Fatal(err)
-	}
-	tr := &http.Transport{DisableKeepAlives: true}
-	resp, err := tr.RoundTrip(req)
-	if err != nil {
-		b.t.Fatalf("%s: %v", page, err)
-	}
-	defer resp.Body.Close()
-	body, err := io.ReadAll(resp.Body)
-	if err != nil {
-		b.t.Fatalf("%s: %v", page, err)
-	}
-	return resp.StatusCode, string(body)
+	return fetchPage(b.t, http.MethodGet, b.node.AdminAddr(), page)
 }
 
 var sampleLine = regexp.MustCompile(`^([a-zA-Z_:][a-zA-Z0-9_:]*)(\{[a-z]+="[^"]*"(,[a-z]+="[^"]*")*\})? (\S+)$`)
@@ -80,51 +60,52 @@ func (b *testNode) metrics() map[string]float64 {
 }
 
 func TestHTTPMetrics(t *testing.T) {
-	t.Parallel()
-	b := newTestNode(t)
-	b.topic("m", 3)
-	before := b.metrics()
-	b.produce("m", 0, "a")
-	b.produce("m", 1, "b")
-	_ = b.rawProduce(b.client(byName()), "m", 77, testBatch(1, 10)) // an error to count
-	after := b.metrics()
-	for _, name := range []string{
-		"dyno_kafka_batches_total", "dyno_raft_proposed_entries_total", "dyno_wal_fdatasyncs_total",
-		"dyno_wal_records_total",
-		`dyno_kafka_requests_total{api="Produce"}`, `dyno_kafka_errors_total{code="3"}`,
-		"dyno_kafka_received_bytes_total", "dyno_wal_written_bytes_total",
-	} {
-		if after[name] <= before[name] {
-			t.Errorf("%s went from %v to %v", name, before[name], after[name])
+	simulate(t, func(t *testing.T) {
+		b := newTestNode(t)
+		b.topic("m", 3)
+		before := b.metrics()
+		b.produce("m", 0, "a")
+		b.produce("m", 1, "b")
+		_ = b.rawProduce(b.client(byName()), "m", 77, testBatch(1, 10)) // an error to count
+		after := b.metrics()
+		for _, name := range []string{
+			"dyno_kafka_batches_total", "dyno_raft_proposed_entries_total", "dyno_wal_fdatasyncs_total",
+			"dyno_wal_records_total",
+			`dyno_kafka_requests_total{api="Produce"}`, `dyno_kafka_errors_total{code="3"}`,
+			"dyno_kafka_received_bytes_total", "dyno_wal_written_bytes_total",
+		} {
+			if after[name] <= before[name] {
+				t.Errorf("%s went from %v to %v", name, before[name], after[name])
+			}
 		}
-	}
-	if after["dyno_partitions"] != 3 || after[`dyno_raft_groups{role="leader"}`] != 4 ||
-		after["dyno_wal_streams"] != 4 {
-		t.Errorf("partitions %v, leaders %v, streams %v; want 3, 4, 4",
-			after["dyno_partitions"], after[`dyno_raft_groups{role="leader"}`], after["dyno_wal_streams"])
-	}
-	if got := after["dyno_kafka_batches_total"] - before["dyno_kafka_batches_total"]; got != 2 {
-		t.Errorf("counted %v batches, want 2", got)
-	}
-	reg := prometheus.NewPedanticRegistry()
-	reg.MustRegister(b.node.pages.Collector())
-	families, err := reg.Gather()
-	if err != nil {
-		t.Error(err)
-	}
-	for _, f := range families { // exactly the counters end in _total, and every metric has help text
-		if strings.HasSuffix(f.GetName(), "_total") != (f.GetType().String() == "COUNTER") || f.GetHelp() == "" {
-			t.Errorf("%s is a %v, help %q", f.GetName(), f.GetType(), f.GetHelp())
+		if after["dyno_partitions"] != 3 || after[`dyno_raft_groups{role="leader"}`] != 4 ||
+			after["dyno_wal_streams"] != 4 {
+			t.Errorf("partitions %v, leaders %v, streams %v; want 3, 4, 4",
+				after["dyno_partitions"], after[`dyno_raft_groups{role="leader"}`], after["dyno_wal_streams"])
 		}
-	}
-	racks := []string{"a/1", "a/2", "b/1"} // a cluster adds the peer and site metrics
-	c := newTestCluster(t, 3, func(cfg *Config) { cfg.Rack, racks = racks[0], racks[1:] })
-	until(t, "the first round has ended", func() bool {
-		maps.Copy(after, (&testNode{t: t, node: c.nodes[0]}).metrics())
-		_, ok := after[`dyno_site_lag_entries_max{site="b"}`]
-		return ok
+		if got := after["dyno_kafka_batches_total"] - before["dyno_kafka_batches_total"]; got != 2 {
+			t.Errorf("counted %v batches, want 2", got)
+		}
+		reg := prometheus.NewPedanticRegistry()
+		reg.MustRegister(b.node.pages.Collector())
+		families, err := reg.Gather()
+		if err != nil {
+			t.Error(err)
+		}
+		for _, f := range families { // exactly the counters end in _total, and every metric has help text
+			if strings.HasSuffix(f.GetName(), "_total") != (f.GetType().String() == "COUNTER") || f.GetHelp() == "" {
+				t.Errorf("%s is a %v, help %q", f.GetName(), f.GetType(), f.GetHelp())
+			}
+		}
+		racks := []string{"a/1", "a/2", "b/1"} // a cluster adds the peer and site metrics
+		c := newTestCluster(t, 3, func(cfg *Config) { cfg.Rack, racks = racks[0], racks[1:] })
+		until(t, "the first round has ended", func() bool {
+			maps.Copy(after, (&testNode{t: t, node: c.nodes[0]}).metrics())
+			_, ok := after[`dyno_site_lag_entries_max{site="b"}`]
+			return ok
+		})
+		checkDocumentedMetrics(t, after)
 	})
-	checkDocumentedMetrics(t, after)
 }
 
 // checkDocumentedMetrics checks that page contains every metric that ARCHITECTURE.md or docs/cluster.md mentions.
@@ -153,48 +134,51 @@ func checkDocumentedMetrics(t *testing.T, page map[string]float64) {
 }
 
 func TestHTTPStatus(t *testing.T) {
-	b := newTestNode(t)
-	b.topic("s", 2)
-	b.produce("s", 1, "a", "b")
-	for _, page := range []string{"/healthz", "/readyz"} {
-		if code, body := b.get(page); code != http.StatusOK || body != "ok\n" {
-			t.Errorf("%s: %d %q", page, code, body)
+	simulate(t, func(t *testing.T) {
+		b := newTestNode(t)
+		b.topic("s", 2)
+		b.produce("s", 1, "a", "b")
+		for _, page := range []string{"/healthz", "/readyz"} {
+			if code, body := b.get(page); code != http.StatusOK || body != "ok\n" {
+				t.Errorf("%s: %d %q", page, code, body)
+			}
+			resp, err := httpClient(t).Get("http://" + b.node.AdminAddr() + page)
+			if err != nil {
+				t.Fatal(err)
+			}
+			_ = resp.Body.Close()
+			node, cluster := resp.Header.Get(HeaderNode), resp.Header.Get(HeaderCluster)
+			if node != "1" || cluster != "bed" {
+				t.Errorf("%s reports node %q of cluster %q", page, node, cluster)
+			}
 		}
-		resp, err := http.Get("http://" + b.node.AdminAddr() + page)
-		if err != nil {
-			t.Fatal(err)
+		var body string
+		var s Status
+		until(t, "/status shows the acknowledged records", func() bool {
+			// the worker publishes the status after it acknowledges
+			var code int
+			code, body = b.get("/status")
+			s = Status{}
+			if err := json.Unmarshal([]byte(body), &s); err != nil || code != http.StatusOK {
+				t.Fatalf("/status: %d %v\n%s", code, err, body)
+			}
+			return len(s.Replicas) == 2 && s.Replicas[1].Applied == s.Replicas[1].Last
+		})
+		if s.Node != 1 || s.Cluster != "bed" || !s.Ready || s.KafkaAddr != b.node.KafkaAddr() || len(s.Replicas) != 2 {
+			t.Errorf("/status: %s", body)
 		}
-		_ = resp.Body.Close()
-		node, cluster := resp.Header.Get(HeaderNode), resp.Header.Get(HeaderCluster)
-		if node != "1" || cluster != "bed" {
-			t.Errorf("%s reports node %q of cluster %q", page, node, cluster)
+		p := s.Replicas[1]
+		if p.Topic != "s" || p.Partition != 1 || p.Role != "leader" || p.HighWatermark != 2 || p.Commit != p.Last {
+			t.Errorf("/status: partition %+v", p)
 		}
-	}
-	var body string
-	var s Status
-	until(t, "/status shows the acknowledged records", func() bool {
-		// the worker publishes the status after it acknowledges
-		var code int
-		code, body = b.get("/status")
-		s = Status{}
-		if err := json.Unmarshal([]byte(body), &s); err != nil || code != http.StatusOK {
-			t.Fatalf("/status: %d %v\n%s", code, err, body)
+		if code, _ := b.get("/nothing"); code != http.StatusNotFound {
+			t.Errorf("/nothing: %d", code)
 		}
-		return len(s.Replicas) == 2 && s.Replicas[1].Applied == s.Replicas[1].Last
 	})
-	if s.Node != 1 || s.Cluster != "bed" || !s.Ready || s.KafkaAddr != b.node.KafkaAddr() || len(s.Replicas) != 2 {
-		t.Errorf("/status: %s", body)
-	}
-	p := s.Replicas[1]
-	if p.Topic != "s" || p.Partition != 1 || p.Role != "leader" || p.HighWatermark != 2 || p.Commit != p.Last {
-		t.Errorf("/status: partition %+v", p)
-	}
-	if code, _ := b.get("/nothing"); code != http.StatusNotFound {
-		t.Errorf("/nothing: %d", code)
-	}
 }
 
 func TestHTTPProfiles(t *testing.T) {
+	useRealClock(t)
 	b := newTestNode(t)
 	for page, want := range map[string]string{
 		"/debug/pprof/": "goroutine", "/debug/pprof/goroutine?debug=1": "multiraft", "/debug/pprof/heap": "\x1f\x8b",
@@ -211,6 +195,7 @@ func TestHTTPProfiles(t *testing.T) {
 }
 
 func TestHTTPFlight(t *testing.T) {
+	useRealClock(t)
 	b := newTestNode(t)
 	if code, body := b.get("/debug/flight"); code != http.StatusConflict || !strings.Contains(body, "start") {
 		t.Errorf("dump before the start: %d %q", code, body)
@@ -219,7 +204,8 @@ func TestHTTPFlight(t *testing.T) {
 		t.Errorf("start by GET: %d", code)
 	}
 	for range 2 { // a second start has no effect
-		if code, body := b.fetchPage(http.MethodPost, "/debug/flight/start"); code != http.StatusOK {
+		code, body := fetchPage(t, http.MethodPost, b.node.AdminAddr(), "/debug/flight/start")
+		if code != http.StatusOK {
 			t.Fatalf("start: %d %q", code, body)
 		}
 	}
@@ -232,19 +218,15 @@ func TestHTTPFlight(t *testing.T) {
 
 // A scrape during startup never gets a partial response.
 func TestHTTPDuringStart(t *testing.T) {
+	useRealClock(t)
 	b := newTestNode(t)
 	b.close()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	b.cfg.AdminAddr = l.Addr().String()
-	_ = l.Close()
+	b.cfg.AdminAddr = freeAddr(t)
 	stop := make(chan struct{})
 	var wg sync.WaitGroup
 	for _, page := range []string{"/metrics", "/status"} {
 		wg.Go(func() {
-			tr := &http.Transport{DisableKeepAlives: true}
+			tr := httpClient(t).Transport
 			for {
 				select {
 				case <-stop:

@@ -5,8 +5,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kgo"
-
 	"dyno/wal/vfs"
 )
 
@@ -15,11 +13,7 @@ import (
 func TestIdle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var disk *vfs.Faulty
-		var network memNetwork
-		b := newTestNode(t, faulty(nil, &disk), network.use, func(c *Config) {
-			c.KafkaAddr, c.Scrub.Off = "127.0.0.1:9092", true
-		})
-		b.options = []kgo.Opt{network.dialer()}
+		b := newTestNode(t, faulty(nil, &disk), func(c *Config) { c.Scrub.Off = true })
 		b.topic("idle", 50)
 		b.produce("idle", 7, "a")
 		if err := b.client().Ping(testCtx(t)); err != nil {

@@ -80,7 +80,6 @@ func flood(wg *sync.WaitGroup, conn net.Conn, partition int32, acks int16) {
 // the topics logs and orders.
 type overloadBed struct {
 	*testCluster
-	network  *memNetwork
 	producer *kgo.Client
 }
 
@@ -92,17 +91,18 @@ type overloadShape struct {
 }
 
 func newOverloadBed(t *testing.T, shape overloadShape, set func(*Config)) *overloadBed {
-	b := &overloadBed{network: new(memNetwork)}
-	b.testCluster = newTestCluster(t, 3, b.network.use, func(c *Config) {
+	b := &overloadBed{}
+	b.testCluster = newTestCluster(t, 3, func(c *Config) {
 		c.Limits.MemoryBytes, c.WAL = 512<<20/100*heapPercent, WALConfig{SegmentBytes: 4 << 20, BudgetBytes: 1 << 30}
 	}, set)
+	b.options = []kgo.Opt{withoutDelay(t)}
 	b.createTopicOn("orders", 1, 2)
 	if _, err := b.nodes[0].meta.Change(b.ctx(), &metadata.CreateTopic{Name: "logs", ID: ids.TopicID{'l'},
 		Partitions: slices.Repeat([][]ids.NodeID{shape.nodes}, int(shape.partitions))}); err != nil {
 		t.Fatal(err)
 	}
 	pass(time.Second)
-	b.producer = b.client(b.network.dialer(), kgo.ProducerLinger(0), kgo.DisableIdempotentWrite(),
+	b.producer = b.client(kgo.ProducerLinger(0), kgo.DisableIdempotentWrite(),
 		kgo.ProducerBatchCompression(kgo.NoCompression()))
 	b.p99(1) // the producer connects
 	return b
@@ -113,7 +113,7 @@ func (b *overloadBed) overload(shape overloadShape) {
 	var clients sync.WaitGroup
 	b.t.Cleanup(clients.Wait)
 	for i := range shape.clients {
-		conn, err := b.network.Dial(b.ctx(), b.cfg[0].KafkaAddr)
+		conn, err := networkOf(b.t).Dial(b.ctx(), b.cfg[0].KafkaAddr)
 		if err != nil {
 			b.t.Fatal(err)
 		}

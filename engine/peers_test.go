@@ -1,12 +1,9 @@
 package engine
 
 import (
-	"bytes"
-	"log/slog"
+	"fmt"
 	"strings"
-	"sync"
 	"testing"
-	"time"
 )
 
 // TestClusterOverGRPC runs Raft over both gRPC transports, with and without TLS, and checks that a restarted node
@@ -15,29 +12,31 @@ func TestClusterOverGRPC(t *testing.T) {
 	t.Parallel()
 	for name, secure := range map[string]bool{"plain": false, "TLS": true} {
 		t.Run(name, func(t *testing.T) {
-			ca := testCA(t)
-			forms := []PeerTransport{TransportGRPC, TransportGRPC, TransportGRPCStock}
-			c := newTestCluster(t, 3, func(cfg *Config) {
-				cfg.PeerTransport, forms = forms[0], forms[1:]
-				if secure {
-					cfg.PeerTLS = ca.config(t)
+			simulate(t, func(t *testing.T) {
+				ca := testCA(t)
+				forms := []PeerTransport{TransportGRPC, TransportGRPC, TransportGRPCStock}
+				c := newTestCluster(t, 3, func(cfg *Config) {
+					cfg.PeerTransport, forms = forms[0], forms[1:]
+					if secure {
+						cfg.PeerTLS = ca.config(t)
+					}
+				})
+				c.topic("t", 3, 3)
+				c.produce("t", 0, 50)
+				c.stop(3)
+				c.produce("t", 50, 50)
+				c.start(3)
+				c.consume("t", 100)
+				c.awaitConnected(3)
+				s := c.nodes[0].peers.Stats()
+				if s.SentMessages == 0 || s.SentFrames == 0 || s.ReceivedBytes == 0 || s.Connects == 0 ||
+					len(s.Peers) != 2 || s.Peers[1].Node != 3 {
+					t.Errorf("unexpected stats %+v", s)
+				}
+				if s.Writes != 0 {
+					t.Errorf("%d frame writes, want none", s.Writes)
 				}
 			})
-			c.topic("t", 3, 3)
-			c.produce("t", 0, 50)
-			c.stop(3)
-			c.produce("t", 50, 50)
-			c.start(3)
-			c.consume("t", 100)
-			c.awaitConnected(3)
-			s := c.nodes[0].peers.Stats()
-			if s.SentMessages == 0 || s.SentFrames == 0 || s.ReceivedBytes == 0 || s.Connects == 0 ||
-				len(s.Peers) != 2 || s.Peers[1].Node != 3 {
-				t.Errorf("unexpected stats %+v", s)
-			}
-			if s.Writes != 0 {
-				t.Errorf("%d frame writes, want none", s.Writes)
-			}
 		})
 	}
 }
@@ -45,10 +44,7 @@ func TestClusterOverGRPC(t *testing.T) {
 // awaitConnected waits until all other nodes are connected to node id.
 func (c *testCluster) awaitConnected(id int) {
 	c.t.Helper()
-	ctx := c.ctx()
-	tick := time.NewTicker(time.Millisecond)
-	defer tick.Stop()
-	for {
+	until(c.t, fmt.Sprint("all nodes are connected to node ", id), func() bool {
 		up := 0
 		for i, n := range c.nodes {
 			for _, p := range n.peers.Stats().Peers {
@@ -57,81 +53,42 @@ func (c *testCluster) awaitConnected(id int) {
 				}
 			}
 		}
-		if up == len(c.nodes)-1 {
-			return
-		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			c.t.Fatalf("timed out reconnecting to node %d", id)
-		}
-	}
+		return up == len(c.nodes)-1
+	})
 }
 
 // TestOtherTransportIsRefused checks that a node with a different transport cannot join, and that both sides log the
 // reason.
 func TestOtherTransportIsRefused(t *testing.T) {
-	t.Parallel()
-	logs := make([]logText, 3)
-	left := logs
-	c := newTestCluster(t, 3, func(cfg *Config) {
-		cfg.Log, left = slog.New(slog.NewTextHandler(&left[0], nil)), left[1:]
-	})
-	c.stop(3)
-	c.cfg[2].PeerTransport = TransportGRPC
-	opened := make(chan *Node)
-	go func() {
-		n, err := Open(c.cfg[2]) // returns once the other nodes use the same transport
-		if err != nil {
-			t.Error(err)
-		}
-		opened <- n
-	}()
-	for i := range logs {
-		logs[i].await(t, "peer uses another transport; configure the same transport on all nodes")
-	}
-	select {
-	case <-opened:
-		t.Fatal("a node with a different transport has started")
-	default:
-	}
-	c.stop(1, 2)
-	c.cfg[0].PeerTransport, c.cfg[1].PeerTransport = TransportGRPC, TransportGRPC
-	c.start(1, 2)
-	c.nodes[2] = <-opened
-}
-
-// logText collects the output of a logger.
-type logText struct {
-	mu   sync.Mutex
-	text bytes.Buffer // guarded by mu
-}
-
-func (l *logText) Write(b []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.text.Write(b)
-}
-
-// await waits until the log contains words.
-func (l *logText) await(t *testing.T, words string) {
-	t.Helper()
-	ctx := testCtx(t)
-	tick := time.NewTicker(time.Millisecond)
-	defer tick.Stop()
-	for {
-		l.mu.Lock()
-		text := l.text.String()
-		l.mu.Unlock()
-		if strings.Contains(text, words) {
-			return
+	simulate(t, func(t *testing.T) {
+		logs := make([]logBuffer, 3)
+		left := logs
+		c := newTestCluster(t, 3, func(cfg *Config) {
+			cfg.Log, left = left[0].logger(), left[1:]
+		})
+		c.stop(3)
+		c.cfg[2].PeerTransport = TransportGRPC
+		opened := make(chan *Node)
+		go func() {
+			n, err := Open(c.cfg[2]) // returns once the other nodes use the same transport
+			if err != nil {
+				t.Error(err)
+			}
+			opened <- n
+		}()
+		for i := range logs {
+			logs[i].await(t, "peer uses another transport; configure the same transport on all nodes")
 		}
 		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			t.Fatalf("the log does not contain %q:\n%s", words, text)
+		case <-opened:
+			t.Fatal("a node with a different transport has started")
+		default:
 		}
-	}
+		c.stop(1, 2)
+		c.cfg[0].PeerTransport, c.cfg[1].PeerTransport = TransportGRPC, TransportGRPC
+		c.start(1, 2)
+		c.nodes[2] = <-opened
+	})
 }
 
 func TestUnknownTransport(t *testing.T) {

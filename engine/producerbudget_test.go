@@ -43,7 +43,6 @@ func (b *repairBed) firstBatches(from, to int64) (err error) {
 // retry of the first producer. Another topic still gets new producers. A shorter expiry ends the refusals, and deleting
 // the topics frees the budget.
 func TestBudgetForProducers(t *testing.T) {
-	port := 0
 	wantOnRepairBed(t, 3, func(b *repairBed) error {
 		b.awaitNewestLevel()
 		leader := b.leader("t", 0)
@@ -67,7 +66,7 @@ func TestBudgetForProducers(t *testing.T) {
 			return fmt.Errorf("a new producer of another topic: %w", err)
 		}
 		pass(5 * time.Second)
-		web := healthCluster{b.testCluster, b.network}
+		web := healthCluster{b.testCluster}
 		page := web.get(leader, "/") + web.get(leader, "/metrics")
 		if !strings.Contains(page, "memory for producers") || !strings.Contains(page, "no new producer: t;") ||
 			!strings.Contains(page, "batches were refused") || !strings.Contains(page, "producers_refused_total 1") {
@@ -82,8 +81,7 @@ func TestBudgetForProducers(t *testing.T) {
 		}
 		return errors.Join(err, deleteErr)
 	}, func(c *Config) {
-		port++
-		c.AdminAddr, c.Limits.RetentionEvery = fmt.Sprint("127.0.0.1:", port), 5*time.Second
+		c.Limits.RetentionEvery = 5 * time.Second
 		c.WAL.SegmentBytes, c.WAL.BudgetBytes = 1<<20, 8<<20
 	})
 }
@@ -91,19 +89,21 @@ func TestBudgetForProducers(t *testing.T) {
 // A producer continues its sequence in a recreated topic. It gets only errors that all clients retry, and its second
 // batch does not overtake the first batch, which arrived before the topic existed.
 func TestSequenceInRecreatedTopic(t *testing.T) {
-	b := newTestNode(t)
-	cl := b.client(byName())
-	put := func(seq int32) int16 { return b.rawProduce(cl, "again", 0, sequenced(1, 77, 0, seq)).ErrorCode }
-	b.topic("again", 1)
-	wantCode(t, "the old topic", put(0), nil)
-	if _, err := b.admin().DeleteTopic(testCtx(t), "again"); err != nil {
-		t.Fatal(err)
-	}
-	wantCode(t, "no topic", put(1), kerr.UnknownTopicOrPartition)
-	b.topic("again", 1)
-	for _, seq := range []int32{2, 1, 2} {
-		wantCode(t, fmt.Sprint("sequence ", seq), put(seq), kerr.NotEnoughReplicas)
-	}
-	wantCode(t, "the retry of the first batch", put(1), nil)
-	wantCode(t, "the retry of the second batch", put(2), nil)
+	simulate(t, func(t *testing.T) {
+		b := newTestNode(t)
+		cl := b.client(byName())
+		put := func(seq int32) int16 { return b.rawProduce(cl, "again", 0, sequenced(1, 77, 0, seq)).ErrorCode }
+		b.topic("again", 1)
+		wantCode(t, "the old topic", put(0), nil)
+		if _, err := b.admin().DeleteTopic(testCtx(t), "again"); err != nil {
+			t.Fatal(err)
+		}
+		wantCode(t, "no topic", put(1), kerr.UnknownTopicOrPartition)
+		b.topic("again", 1)
+		for _, seq := range []int32{2, 1, 2} {
+			wantCode(t, fmt.Sprint("sequence ", seq), put(seq), kerr.NotEnoughReplicas)
+		}
+		wantCode(t, "the retry of the first batch", put(1), nil)
+		wantCode(t, "the retry of the second batch", put(2), nil)
+	})
 }

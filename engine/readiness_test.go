@@ -13,8 +13,7 @@ import (
 // missing batches, and the follower must not be ready until it has them all.
 func TestReadyOnceCaughtUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		network := &memNetwork{}
-		c := newFoundingCluster(t, network)
+		c := newStoppedCluster(t, localPeers(t, 3), 3)
 		for i := range c.cfg {
 			c.cfg[i].WAL.TailBytes, c.cfg[i].Limits.CatchUpBytesPerSecond = 64<<10, 1<<20
 		}
@@ -24,7 +23,7 @@ func TestReadyOnceCaughtUp(t *testing.T) {
 		until(t, "all replicas are in sync", func() bool { return inSyncReplicas(c.nodes[2]) == 3 })
 		c.powerCut(3)
 		const batches = 12
-		cl := c.client(network.dialer(), kgo.DefaultProduceTopic("t"),
+		cl := c.newProducer(kgo.DefaultProduceTopic("t"),
 			kgo.ProducerBatchCompression(kgo.NoCompression()))
 		for range batches {
 			if err := cl.ProduceSync(c.ctx(), kgo.SliceRecord(make([]byte, 500<<10))).FirstErr(); err != nil {

@@ -25,33 +25,34 @@ func countReads(bytes *atomic.Int64) vfs.Plan {
 
 // After a crash, a node reads the WAL of a partition with one replica once, as it does after a clean stop.
 func TestStartReadsTheWALOnce(t *testing.T) {
-	t.Parallel()
-	b := newTestNode(t, func(c *Config) {
-		c.WAL, c.Scrub.Off = WALConfig{SegmentBytes: 1 << 20, BudgetBytes: 1 << 30}, true
-	})
-	b.topic("t", 1)
-	const records, size = 400, 40_000
-	cl := b.client(kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerLinger(0))
-	for range records {
-		record := &kgo.Record{Topic: "t", Value: make([]byte, size)}
-		if err := cl.ProduceSync(testCtx(t), record).FirstErr(); err != nil {
-			t.Fatal(err)
+	simulate(t, func(t *testing.T) {
+		b := newTestNode(t, func(c *Config) {
+			c.WAL, c.Scrub.Off = WALConfig{SegmentBytes: 1 << 20, BudgetBytes: 1 << 30}, true
+		})
+		b.topic("t", 1)
+		const records, size = 400, 40_000
+		cl := b.client(kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerLinger(0))
+		for range records {
+			record := &kgo.Record{Topic: "t", Value: make([]byte, size)}
+			if err := cl.ProduceSync(testCtx(t), record).FirstErr(); err != nil {
+				t.Fatal(err)
+			}
 		}
-	}
-	var read atomic.Int64
-	b.cfg.FS = vfs.NewFaulty(b.mem.PowerCut(1), countReads(&read))
-	_ = b.node.Close() // an error is expected, because the disk is frozen
-	b.open()
-	afterCrash := read.Swap(0)
-	if _, end := b.offsets("t", 0); end != records {
-		t.Errorf("the log ends at %d, want %d", end, records)
-	}
-	b.close()
-	read.Store(0)
-	b.open()
-	if afterStop := read.Load(); afterCrash > afterStop+records*size/2 {
-		t.Errorf("the start read %d bytes after a crash, and %d bytes after a clean stop", afterCrash, afterStop)
-	}
+		var read atomic.Int64
+		b.cfg.FS = vfs.NewFaulty(b.mem.PowerCut(1), countReads(&read))
+		_ = b.node.Close() // an error is expected, because the disk is frozen
+		b.open()
+		afterCrash := read.Swap(0)
+		if _, end := b.offsets("t", 0); end != records {
+			t.Errorf("the log ends at %d, want %d", end, records)
+		}
+		b.close()
+		read.Store(0)
+		b.open()
+		if afterStop := read.Load(); afterCrash > afterStop+records*size/2 {
+			t.Errorf("the start read %d bytes after a crash, and %d bytes after a clean stop", afterCrash, afterStop)
+		}
+	})
 }
 
 // A read that ends at the last stable offset does not load the batches that follow in the partition's files.

@@ -133,51 +133,49 @@ func TestClusterRejoin(t *testing.T) {
 	}
 	for name, lose := range lose {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel() // the test mostly waits for elections
-			if testing.Short() && name != "damaged" {
-				t.Skip("takes seconds")
-			}
-			var set []func(*Config)
-			if strings.HasSuffix(name, "small log") {
-				set = append(set, smallLog)
-			}
-			c := newTestCluster(t, 3, set...)
-			c.topic("t", 4, 3)
-			total := 0
-			more := func(n int) {
-				c.produce("t", total, n)
-				total += n
-			}
-			more(300)
-			gone := c.leader("t", 0)
-			for lost := 1; lost <= 2; lost++ {
-				c.stop(gone)
-				lose(c, gone)
-				more(100)
-				c.start(gone)
-				more(100)
-				c.awaitHealthy("t")
-				if m := (&testNode{t: t, node: c.nodes[gone-1]}).metrics(); name != "wiped" &&
-					(m["dyno_logs_lost"] != float64(lost) || m["dyno_logs_lost_on_disk"] != float64(lost)) {
-					t.Errorf("the metrics report %v lost logs and %v on disk, want %d", m["dyno_logs_lost"],
-						m["dyno_logs_lost_on_disk"], lost)
+			simulate(t, func(t *testing.T) {
+				var set []func(*Config)
+				if strings.HasSuffix(name, "small log") {
+					set = append(set, smallLog)
 				}
-				other := gone%3 + 1
-				c.stop(other)
-				more(100) // the majority now needs the rejoined node
-				c.start(other)
+				c := newTestCluster(t, 3, set...)
+				c.topic("t", 4, 3)
+				total := 0
+				more := func(n int) {
+					c.produce("t", total, n)
+					total += n
+				}
+				more(300)
+				gone := c.leader("t", 0)
+				for lost := 1; lost <= 2; lost++ {
+					c.stop(gone)
+					lose(c, gone)
+					more(100)
+					c.start(gone)
+					more(100)
+					c.awaitHealthy("t")
+					if m := (&testNode{t: t, node: c.nodes[gone-1]}).metrics(); name != "wiped" &&
+						(m["dyno_logs_lost"] != float64(lost) || m["dyno_logs_lost_on_disk"] != float64(lost)) {
+						t.Errorf("the metrics report %v lost logs and %v on disk, want %d", m["dyno_logs_lost"],
+							m["dyno_logs_lost_on_disk"], lost)
+					}
+					other := gone%3 + 1
+					c.stop(other)
+					more(100) // the majority now needs the rejoined node
+					c.start(other)
+					c.consume("t", total)
+				}
+				c.awaitHealthy("t")
+				c.powerCut(c.all()...)
+				c.start(c.all()...)
+				c.awaitHealthy("t")
 				c.consume("t", total)
-			}
-			c.awaitHealthy("t")
-			c.powerCut(c.all()...)
-			c.start(c.all()...)
-			c.awaitHealthy("t")
-			c.consume("t", total)
-			more(10)
-			c.consume("t", total)
-			for _, id := range c.all()[1:] {
-				c.awaitSameState("t", 1, id)
-			}
+				more(10)
+				c.consume("t", total)
+				for _, id := range c.all()[1:] {
+					c.awaitSameState("t", 1, id)
+				}
+			})
 		})
 	}
 }
@@ -185,105 +183,107 @@ func TestClusterRejoin(t *testing.T) {
 // TestClusterRejoinMoving checks that a node can rejoin if it loses its log while replicas are moving to it. The moves
 // wait for the node, which then gets its share.
 func TestClusterRejoinMoving(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 4)
-	until(t, "the cluster reaches the newest level", func() bool {
-		return c.nodes[0].meta.Image().Level() == metadata.LevelNewest
+	simulate(t, func(t *testing.T) {
+		c := newTestCluster(t, 4)
+		c.awaitNewestLevel()
+		create := &metadata.CreateTopic{Name: "t", ID: ids.TopicID{1},
+			Partitions: slices.Repeat([][]ids.NodeID{{1, 2, 3}}, 4)}
+		if _, err := c.nodes[0].meta.Change(c.ctx(), create); err != nil {
+			t.Fatal(err)
+		}
+		c.produce("t", 0, 100)
+		c.stop(4)
+		c.damage(4)
+		if err := c.nodes[0].reassign(c.ctx(), "t", 0, []ids.NodeID{1, 2, 4}); err != nil {
+			t.Fatal(err)
+		}
+		c.start(4)
+		until(t, "node 4 has its share of the replicas", func() bool {
+			return controller.Moving(c.nodes[3].meta.Image()) == 0 && c.nodes[3].holdings()[4].Replicas == 3
+		})
+		c.consume("t", 100)
 	})
-	create := &metadata.CreateTopic{Name: "t", ID: ids.TopicID{1},
-		Partitions: slices.Repeat([][]ids.NodeID{{1, 2, 3}}, 4)}
-	if _, err := c.nodes[0].meta.Change(c.ctx(), create); err != nil {
-		t.Fatal(err)
-	}
-	c.produce("t", 0, 100)
-	c.stop(4)
-	c.damage(4)
-	if err := c.nodes[0].reassign(c.ctx(), "t", 0, []ids.NodeID{1, 2, 4}); err != nil {
-		t.Fatal(err)
-	}
-	c.start(4)
-	until(t, "node 4 has its share of the replicas", func() bool {
-		return controller.Moving(c.nodes[3].meta.Image()) == 0 && c.nodes[3].holdings()[4].Replicas == 3
-	})
-	c.consume("t", 100)
 }
 
 // TestClusterRejoinRefused checks that a node with a corrupt log cannot rejoin if it has the only replica of a
 // partition, and that its disk stays unchanged.
 func TestClusterRejoinRefused(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 3)
-	c.topic("t", 1, 3)
-	c.topic("alone", 3, 1)
-	c.produce("t", 0, 100)
-	c.stop(2)
-	c.damage(2)
-	before := c.mem[1].Tree()
-	_, err := Open(c.cfg[1])
-	if !errors.Is(err, ErrWiped) || !errors.Is(err, wal.ErrCorrupt) || !strings.Contains(err.Error(), "alone-") {
-		t.Fatalf("got %v, want ErrWiped, ErrCorrupt and the partition that would be lost", err)
-	}
-	if c.mem[1].Tree() != before {
-		t.Error("a refused start changed the disk")
-	}
-	if _, err := kadm.NewClient(c.client()).DeleteTopic(c.ctx(), "alone"); err != nil {
-		t.Fatal(err)
-	}
-	c.start(2)
-	c.awaitHealthy("t")
-	c.consume("t", 100)
+	simulate(t, func(t *testing.T) {
+		c := newTestCluster(t, 3)
+		c.topic("t", 1, 3)
+		c.topic("alone", 3, 1)
+		c.produce("t", 0, 100)
+		c.stop(2)
+		c.damage(2)
+		before := c.mem[1].Tree()
+		_, err := Open(c.cfg[1])
+		if !errors.Is(err, ErrWiped) || !errors.Is(err, wal.ErrCorrupt) || !strings.Contains(err.Error(), "alone-") {
+			t.Fatalf("got %v, want ErrWiped, ErrCorrupt and the partition that would be lost", err)
+		}
+		if c.mem[1].Tree() != before {
+			t.Error("a refused start changed the disk")
+		}
+		if _, err := kadm.NewClient(c.client()).DeleteTopic(c.ctx(), "alone"); err != nil {
+			t.Fatal(err)
+		}
+		c.start(2)
+		c.awaitHealthy("t")
+		c.consume("t", 100)
+	})
 }
 
 // TestClusterReplacedMeanwhile checks that a node that was replaced while it was down fails to start with ErrWiped. The
 // node is no longer a member and receives no entries, so it must ask its peers for the leader instead of waiting.
 func TestClusterReplacedMeanwhile(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 3)
-	old := c.nodes[2].dir.Meta().Directory
-	c.stop(3)
-	_, err := c.nodes[0].members.ServeRejoin(c.ctx(),
-		admin.Rejoin{Cluster: "bed", Node: 3, Directory: "new", Old: old, Level: metadata.LevelNewest})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := Open(c.cfg[2]); !errors.Is(err, ErrWiped) {
-		t.Errorf("got %v, want ErrWiped", err)
-	}
+	simulate(t, func(t *testing.T) {
+		c := newTestCluster(t, 3)
+		old := c.nodes[2].dir.Meta().Directory
+		c.stop(3)
+		_, err := c.nodes[0].members.ServeRejoin(c.ctx(),
+			admin.Rejoin{Cluster: "bed", Node: 3, Directory: "new", Old: old, Level: metadata.LevelNewest})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := Open(c.cfg[2]); !errors.Is(err, ErrWiped) {
+			t.Errorf("got %v, want ErrWiped", err)
+		}
+	})
 }
 
 // TestClusterReplaced checks that an unrelated directory cannot take the ID of a running node. Once the ID is assigned
 // to a new directory, the old node stops.
 func TestClusterReplaced(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 3)
-	c.topic("t", 3, 3)
-	ask := admin.Rejoin{Cluster: "bed", Node: 3, Directory: "new", Level: metadata.LevelNewest}
-	_, err := c.nodes[0].members.ServeRejoin(c.ctx(), ask)
-	if !errors.Is(metastore.DecodeError(err), metadata.ErrBrokerAlive) {
-		t.Fatalf("got %v, want ErrBrokerAlive", err)
-	}
-	ask.Cluster = "other"
-	var adminErr *admin.Error
-	if _, err := c.nodes[0].members.ServeRejoin(c.ctx(), ask); !errors.As(err, &adminErr) ||
-		adminErr.Kind != admin.Foreign {
-		t.Fatalf("got %v, want Foreign", err)
-	}
-	ask.Cluster, ask.Old = "bed", c.nodes[2].dir.Meta().Directory
-	if _, err := c.nodes[0].members.ServeRejoin(c.ctx(), ask); err != nil {
-		t.Fatal(err)
-	}
-	<-c.nodes[2].Failed()
-	if err := c.nodes[2].Err(); !errors.Is(err, ErrWiped) {
-		t.Errorf("got %v, want ErrWiped", err)
-	}
-	for _, h := range c.nodes[2].replicas.List() { // the old node must not have opened any of the new replicas
-		topic, _ := c.nodes[2].meta.Image().TopicByID(h.Topic)
-		if topic.Partitions[h.Number].On(3) == h.Group.Replica() {
-			t.Errorf("%s-%d: the node runs replica %d", h.Name, h.Number, h.Group.Replica())
+	simulate(t, func(t *testing.T) {
+		c := newTestCluster(t, 3)
+		c.topic("t", 3, 3)
+		ask := admin.Rejoin{Cluster: "bed", Node: 3, Directory: "new", Level: metadata.LevelNewest}
+		_, err := c.nodes[0].members.ServeRejoin(c.ctx(), ask)
+		if !errors.Is(metastore.DecodeError(err), metadata.ErrBrokerAlive) {
+			t.Fatalf("got %v, want ErrBrokerAlive", err)
 		}
-	}
-	c.stop(3)
-	if _, err := Open(c.cfg[2]); !errors.Is(err, ErrWiped) {
-		t.Errorf("restarted: got %v, want ErrWiped", err)
-	}
+		ask.Cluster = "other"
+		var adminErr *admin.Error
+		if _, err := c.nodes[0].members.ServeRejoin(c.ctx(), ask); !errors.As(err, &adminErr) ||
+			adminErr.Kind != admin.Foreign {
+			t.Fatalf("got %v, want Foreign", err)
+		}
+		ask.Cluster, ask.Old = "bed", c.nodes[2].dir.Meta().Directory
+		if _, err := c.nodes[0].members.ServeRejoin(c.ctx(), ask); err != nil {
+			t.Fatal(err)
+		}
+		<-c.nodes[2].Failed()
+		if err := c.nodes[2].Err(); !errors.Is(err, ErrWiped) {
+			t.Errorf("got %v, want ErrWiped", err)
+		}
+		for _, h := range c.nodes[2].replicas.List() { // the old node must not have opened any of the new replicas
+			topic, _ := c.nodes[2].meta.Image().TopicByID(h.Topic)
+			if topic.Partitions[h.Number].On(3) == h.Group.Replica() {
+				t.Errorf("%s-%d: the node runs replica %d", h.Name, h.Number, h.Group.Replica())
+			}
+		}
+		c.stop(3)
+		if _, err := Open(c.cfg[2]); !errors.Is(err, ErrWiped) {
+			t.Errorf("restarted: got %v, want ErrWiped", err)
+		}
+	})
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"os"
 	"path"
 	"slices"
@@ -134,9 +133,8 @@ func TestRepairAfterRead(t *testing.T) {
 
 // The comparison of replicas lists all damage, stops nothing, and has the damage repaired.
 func TestVerifyReportsAllDamage(t *testing.T) {
-	var port atomic.Int32
 	wantOnRepairBed(t, 3, func(b *repairBed) error {
-		client := &http.Client{Transport: &http.Transport{DialContext: b.network.dial, DisableKeepAlives: true}}
+		client := httpClient(b.t)
 		b.flip(2, 5)
 		b.flip(2, 50)
 		b.flip(3, 230)
@@ -154,7 +152,7 @@ func TestVerifyReportsAllDamage(t *testing.T) {
 		b.write(1)
 		pass(time.Second)
 		return b.healthy()
-	}, func(c *Config) { c.AdminAddr = fmt.Sprint("127.0.0.1:", port.Add(1)) })
+	})
 }
 
 // The offloader does not wait for the repair of a WAL entry, so damage on a majority stops no other topic.
@@ -331,14 +329,13 @@ func TestRepairDuringCatchUp(t *testing.T) {
 
 // A node whose WAL cannot be salvaged says what it waits for, and what helps if the wait cannot end.
 func TestLostWALsNameTheWayOut(t *testing.T) {
-	var port atomic.Int32
 	wantOnRepairBed(t, 3, func(b *repairBed) error {
 		b.stop(2, 3)
 		b.damage(2)
 		ended := make(chan error)
 		go func() { _, err := Open(b.cfg[1]); ended <- err }()
 		pass(10 * time.Second)
-		client := &http.Client{Transport: &http.Transport{DialContext: b.network.dial, DisableKeepAlives: true}}
+		client := httpClient(b.t)
 		var page bytes.Buffer
 		if resp, err := client.Get("http://" + path.Join(b.cfg[1].AdminAddr, "readyz")); err == nil {
 			_, _ = page.ReadFrom(resp.Body)
@@ -351,7 +348,7 @@ func TestLostWALsNameTheWayOut(t *testing.T) {
 			}
 		}
 		return nil
-	}, func(c *Config) { c.AdminAddr = fmt.Sprint("127.0.0.1:", port.Add(1)) })
+	})
 }
 
 // A disk that refuses all reads for a while starts a rebuild. The rebuild must not give up the only copy of any batch.

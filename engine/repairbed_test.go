@@ -22,7 +22,6 @@ import (
 // is a batch of its own at offset i.
 type repairBed struct {
 	*testCluster
-	network *memNetwork
 	records int
 }
 
@@ -33,8 +32,8 @@ const bedRecords = 240
 func onRepairBed(t *testing.T, nodes int, scenario func(*repairBed) error, set ...func(*Config)) (err error) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		b := &repairBed{network: new(memNetwork)}
-		b.testCluster = newTestCluster(t, nodes, append([]func(*Config){b.network.use, smallLog, func(c *Config) {
+		b := &repairBed{}
+		b.testCluster = newTestCluster(t, nodes, append([]func(*Config){smallLog, func(c *Config) {
 			c.WAL.MoveEvery, c.Scrub = 50*time.Millisecond, ScrubConfig{Every: time.Second, Off: true}
 			c.Gossip.NewsInterval, c.WAL.TailBytes = 0, 1
 			c.WAL.SharedBatchBytes = 1 << 20 // batches are copied, unless a test asks for sharing
@@ -42,7 +41,7 @@ func onRepairBed(t *testing.T, nodes int, scenario func(*repairBed) error, set .
 				c.Peers, c.WAL.Salvage = nil, true
 			}
 		}}, set...)...)
-		b.options = []kgo.Opt{b.network.dialer()}
+		b.options = []kgo.Opt{withoutDelay(t)}
 		b.topic("t", 1, int16(nodes), "segment.bytes", "1048576")
 		b.awaitPreferredLeader("t") // the leadership then stays where it is
 		b.write(bedRecords)
@@ -50,12 +49,6 @@ func onRepairBed(t *testing.T, nodes int, scenario func(*repairBed) error, set .
 		err = scenario(b)
 	})
 	return err
-}
-
-// pass lets simulated time pass.
-func pass(d time.Duration) {
-	time.Sleep(d)
-	synctest.Wait()
 }
 
 func scrubbing(c *Config) { c.Scrub.Off = false }

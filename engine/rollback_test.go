@@ -30,7 +30,7 @@ func (b *repairBed) startLater(list ...ids.NodeID) (wait func() error) {
 	for _, id := range list {
 		go func() {
 			var err error
-			b.nodes[id-1], err = Open(b.cfg[id-1])
+			b.nodes[id-1], err = openNode(b.cfg[id-1])
 			done <- err
 		}()
 	}
@@ -420,7 +420,7 @@ func TestRejoinAtNewAddressWasMissed(t *testing.T) {
 		pass(time.Second)
 		b.stop(2)
 		b.restore(2, old)
-		cfg.RaftAddr, cfg.Peers = "127.0.0.1:1", slices.Clone(cfg.Peers) // the network is in memory
+		cfg.RaftAddr, cfg.Peers = freeAddr(b.t), slices.Clone(cfg.Peers)
 		cfg.Peers[1].Raft = cfg.RaftAddr
 		b.start(2)
 		pass(10 * time.Second)

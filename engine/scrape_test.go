@@ -2,8 +2,6 @@ package engine
 
 import (
 	"fmt"
-	"io"
-	"log/slog"
 	"net/http"
 	"runtime"
 	"strings"
@@ -19,8 +17,8 @@ import (
 // nodeWithGroups starts a node on which many groups have read all partitions of a topic. Only the group "zz", which is
 // last in the alphabet, has a lag.
 func nodeWithGroups(t testing.TB, groups int, partitions int32) *Node {
-	cfg := Config{DataDir: testDir, KafkaAddr: "127.0.0.1:0", AdminAddr: "127.0.0.1:0", FS: vfs.NewMem(1),
-		WAL: WALConfig{SegmentBytes: 8 << 20}, Log: slog.New(slog.DiscardHandler)}
+	cfg := testConfig(t, vfs.NewMem(1))
+	cfg.WAL = WALConfig{SegmentBytes: 8 << 20}
 	check := func(err error) {
 		t.Helper()
 		if err != nil {
@@ -32,10 +30,7 @@ func nodeWithGroups(t testing.TB, groups int, partitions int32) *Node {
 	check(err)
 	t.Cleanup(func() { check(n.Close()) })
 	connect := func() *kgo.Client {
-		cl, err := kgo.NewClient(kgo.SeedBrokers(n.KafkaAddr()), kgo.RecordPartitioner(kgo.ManualPartitioner()))
-		check(err)
-		t.Cleanup(cl.Close)
-		return cl
+		return newClient(t, kgo.SeedBrokers(n.KafkaAddr()), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	}
 	cl, ctx := connect(), t.Context()
 	_, err = kadm.NewClient(cl).CreateTopic(ctx, partitions, 1, nil, "t")
@@ -65,26 +60,23 @@ func nodeWithGroups(t testing.TB, groups int, partitions int32) *Node {
 }
 
 func scrapeLaggingGroup(t testing.TB, n *Node) {
-	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
-	resp, err := client.Get("http://" + n.AdminAddr() + "/metrics")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer resp.Body.Close()
 	const want = `dyno_group_lag_records{group="zz",topic="t"} 1`
-	if body, err := io.ReadAll(resp.Body); err != nil || !strings.Contains(string(body), want) {
-		t.Errorf("the metrics lack %s: %v", want, err)
+	if code, body := fetchPage(t, http.MethodGet, n.AdminAddr(), "/metrics"); !strings.Contains(body, want) {
+		t.Errorf("the metrics lack %s; the status is %d", want, code)
 	}
 }
 
 func TestLaggingGroupAmongManyOffsets(t *testing.T) {
-	scrapeLaggingGroup(t, nodeWithGroups(t, 510, 100))
+	simulate(t, func(t *testing.T) {
+		scrapeLaggingGroup(t, nodeWithGroups(t, 510, 100))
+	})
 }
 
 // BenchmarkScrape measures the first scrape of a node, which cannot share an earlier result. Use -benchtime 1x.
 func BenchmarkScrape(b *testing.B) {
 	for _, groups := range []int{8_000, 80_000} {
 		b.Run(fmt.Sprint("groups=", groups), func(b *testing.B) {
+			useSockets(b)
 			b.ReportAllocs()
 			for range b.N {
 				b.StopTimer()

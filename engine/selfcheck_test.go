@@ -70,7 +70,6 @@ func TestHealthOfClock(t *testing.T) {
 func TestHealthOfFrozenDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, gate := newHealthCluster(t), vfs.NewGate(vfs.OpDatasync)
-		c.options = append(c.options, c.network.dialer())
 		c.changeThird(faulty(gate.Plan, nil))
 		defer gate.Open()
 		c.topic("t", 1, 3)
@@ -101,7 +100,6 @@ func TestHealthOfSettings(t *testing.T) {
 			cfg.Timeouts, cfg.Broker = TimeoutsWAN, map[string]string{"log.retention.ms": "5"}
 			cfg.Limits.RequestBytesMax = 10 << 10
 		})
-		c.options = append(c.options, c.network.dialer())
 		c.topic("t", 1, 1)
 		c.shows(3*time.Second, "degraded: settings differ",
 			`[security.authorization is "audit" on node 3, but "off" on nodes 1, 2.`, "security.super_users",
@@ -139,7 +137,6 @@ func TestHealthOfCertificates(t *testing.T) {
 func TestHealthOfFailingTasks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newHealthCluster(t)
-		c.options = append(c.options, c.network.dialer())
 		var broken atomic.Bool
 		c.changeThird(faulty(func(call vfs.Call) (f vfs.Fault) {
 			if broken.Load() && (strings.Contains(call.Name, "/partitions") ||
@@ -186,7 +183,7 @@ func TestHealthOfCoordinator(t *testing.T) {
 
 // firewall refuses new connections to one address until it is opened.
 type firewall struct {
-	*memNetwork
+	Network
 	addr string
 	open atomic.Bool
 }
@@ -195,7 +192,7 @@ func (f *firewall) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	if addr == f.addr && !f.open.Load() {
 		return nil, errors.New("no route to host")
 	}
-	return f.memNetwork.Dial(ctx, addr)
+	return f.Network.Dial(ctx, addr)
 }
 
 // The controller reaches both other nodes, but these nodes could not elect its successor.
@@ -206,7 +203,7 @@ func TestHealthOfConnections(t *testing.T) {
 		c.shows(5*time.Second, "degraded: node down")
 		controller := c.nodes[0].meta.Controller()
 		other := 3 - controller
-		wall := &firewall{memNetwork: c.network, addr: c.cfg[2].Peers[other-1].Raft}
+		wall := &firewall{Network: networkOf(t), addr: c.cfg[2].Peers[other-1].Raft}
 		c.cfg[2].Network = wall
 		c.start(3)
 		h := c.after(30*time.Second, controller, "degraded: connection between nodes failing")
@@ -221,7 +218,6 @@ func TestHealthOfConnections(t *testing.T) {
 func TestRollingRestartRaisesNoProblem(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newHealthCluster(t)
-		c.options = append(c.options, c.network.dialer())
 		c.topic("t", 3, 3)
 		for id := ids.NodeID(1); id <= 3; id++ {
 			c.write("t", 1)
@@ -262,7 +258,7 @@ func TestHealthOfEvents(t *testing.T) {
 			}
 		}
 		for range 2 {
-			conn, err := c.network.Dial(c.ctx(), c.nodes[0].KafkaAddr())
+			conn, err := networkOf(t).Dial(c.ctx(), c.nodes[0].KafkaAddr())
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -277,7 +273,6 @@ func TestHealthOfEvents(t *testing.T) {
 func TestHealthOfStoppedReplica(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newHealthCluster(t)
-		c.options = append(c.options, c.network.dialer())
 		c.topic("t", 1, 3)
 		c.transferLeadership("t", 1)
 		c.localReplica(3, "t").Group.Stop(fmt.Errorf("%w: an unknown entry", replica.ErrDamaged))

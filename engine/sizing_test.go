@@ -76,21 +76,23 @@ func TestMemoryBudgets(t *testing.T) {
 
 // A node starts with any memory limit, and the Kafka server gets the derived budgets.
 func TestLittleMemoryLimitsFetches(t *testing.T) {
-	b := newTestNode(t, func(c *Config) { c.Limits.MemoryBytes = 1 })
-	id := b.topic("t", 1).ID
-	cl := b.client(byName())
-	for n := range uint64(3) {
-		wantCode(t, "produce", b.rawProduce(cl, "t", 0, testBatch(n, 400_000)).ErrorCode, nil)
-	}
-	req := fetchRequest("t", id, 0, 0)
-	req.MaxBytes, req.Topics[0].Partitions[0].PartitionMaxBytes = 50<<20, 50<<20
-	resp, err := req.RequestWith(testCtx(t), cl.Broker(1))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if n := len(resp.Topics[0].Partitions[0].RecordBatches); n == 0 || n > memoryMin/64 {
-		t.Errorf("the response has %d bytes of records", n)
-	}
+	simulate(t, func(t *testing.T) {
+		b := newTestNode(t, func(c *Config) { c.Limits.MemoryBytes = 1 })
+		id := b.topic("t", 1).ID
+		cl := b.client(byName())
+		for n := range uint64(3) {
+			wantCode(t, "produce", b.rawProduce(cl, "t", 0, testBatch(n, 400_000)).ErrorCode, nil)
+		}
+		req := fetchRequest("t", id, 0, 0)
+		req.MaxBytes, req.Topics[0].Partitions[0].PartitionMaxBytes = 50<<20, 50<<20
+		resp, err := req.RequestWith(testCtx(t), cl.Broker(1))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if n := len(resp.Topics[0].Partitions[0].RecordBatches); n == 0 || n > memoryMin/64 {
+			t.Errorf("the response has %d bytes of records", n)
+		}
+	})
 }
 
 func TestDefaultsFitTheDisk(t *testing.T) {

@@ -18,7 +18,7 @@ import (
 
 // slowReplies is a network on which a node calls wait before it writes to a client of the given address.
 type slowReplies struct {
-	*memNetwork
+	Network
 	addr string
 	wait func()
 }
@@ -34,7 +34,7 @@ type slowReplyConn struct {
 }
 
 func (n slowReplies) Listen(addr string) (net.Listener, error) {
-	l, err := n.memNetwork.Listen(addr)
+	l, err := n.Network.Listen(addr)
 	if addr == n.addr {
 		l = slowReplyListener{l, n.wait}
 	}
@@ -63,7 +63,6 @@ type stageMS [stages.Count]float64
 // sampleStages produces to three delayed nodes until the leader has sampled n requests, and counts each split.
 func sampleStages(t *testing.T, d stageDelays, n int64) map[stageMS]int {
 	var leader atomic.Pointer[string] // the leader's address; nil while nothing is delayed
-	network := new(memNetwork)
 	c := newTestCluster(t, 3, func(cfg *Config) {
 		addr := cfg.KafkaAddr
 		wait := func(leading, following time.Duration) {
@@ -74,7 +73,7 @@ func sampleStages(t *testing.T, d stageDelays, n int64) map[stageMS]int {
 			}
 		}
 		cfg.Experiment = variants.Config{OnlyToMeasure: d.batch != "", Batch: d.batch}
-		cfg.Network = slowReplies{network, addr, func() { wait(d.reply, 0) }}
+		cfg.Network = slowReplies{cfg.Network, addr, func() { wait(d.reply, 0) }}
 		cfg.FS = vfs.NewFaulty(cfg.FS, func(call vfs.Call) vfs.Fault {
 			switch {
 			case !strings.HasSuffix(call.Name, ".wal"):
@@ -86,7 +85,6 @@ func sampleStages(t *testing.T, d stageDelays, n int64) map[stageMS]int {
 			return vfs.Fault{}
 		})
 	})
-	c.options = []kgo.Opt{network.dialer()}
 	c.topic("t", 1, 3)
 	time.Sleep(5 * time.Second) // the cluster finishes its start
 	at, cl := c.leader("t", 0)-1, c.client()
@@ -143,25 +141,28 @@ func TestStagesLocateDelays(t *testing.T) {
 
 // A request for several partitions is one sample with the records of all its batches. A failed request is no sample.
 func TestStagesInMetrics(t *testing.T) {
-	b := newTestNode(t)
-	b.topic("t", 2)
-	cl := b.client(byName())
-	for _, second := range []int32{1, 7} { // partition 7 does not exist
-		for range 10 * stages.OneIn {
-			req := produceRequest("t", 0, testBatch(1, 100))
-			req.Topics = append(req.Topics, produceRequest("t", second, testBatch(1, 100)).Topics...)
-			if _, err := cl.Broker(1).Request(testCtx(t), req); err != nil {
-				t.Fatal(err)
+	simulate(t, func(t *testing.T) {
+		b := newTestNode(t, func(c *Config) { c.FS = vfs.Slow(c.FS, time.Millisecond) })
+		b.topic("t", 2)
+		cl := b.client(byName())
+		for _, second := range []int32{1, 7} { // partition 7 does not exist
+			for range 10 * stages.OneIn {
+				req := produceRequest("t", 0, testBatch(1, 100))
+				req.Topics = append(req.Topics, produceRequest("t", second, testBatch(1, 100)).Topics...)
+				if _, err := cl.Broker(1).Request(testCtx(t), req); err != nil {
+					t.Fatal(err)
+				}
 			}
 		}
-	}
-	sums := map[string]float64{}
-	for series, v := range b.metrics() {
-		name, _, _ := strings.Cut(series, `{band="`)
-		sums[name] += v
-	}
-	requests, records, seconds := sums[stages.MetricRequests], sums[stages.MetricRecords], sums[stages.MetricSeconds]
-	if requests < 7 || requests > 13 || records != 2*requests || seconds <= 0 {
-		t.Errorf("%v requests with %v records took %v s, want about 10 of 2 records", requests, records, seconds)
-	}
+		sums := map[string]float64{}
+		for series, v := range b.metrics() {
+			name, _, _ := strings.Cut(series, `{band="`)
+			sums[name] += v
+		}
+		requests, records, seconds := sums[stages.MetricRequests], sums[stages.MetricRecords],
+			sums[stages.MetricSeconds]
+		if requests < 7 || requests > 13 || records != 2*requests || seconds <= 0 {
+			t.Errorf("%v requests with %v records took %v s, want about 10 of 2 records", requests, records, seconds)
+		}
+	})
 }

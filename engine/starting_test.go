@@ -1,7 +1,6 @@
 package engine
 
 import (
-	"io"
 	"net/http"
 	"regexp"
 	"strings"
@@ -51,76 +50,69 @@ func (f slowFile) ReadDirect(b []byte, at int64) (int, error) {
 // TestHTTPWhileLogIsRead checks that a starting node reports that it is alive, and that its other pages report the
 // startup progress instead of partial data.
 func TestHTTPWhileLogIsRead(t *testing.T) {
-	l := &slowLog{blocked: make(chan struct{}), release: make(chan struct{})}
-	b := newTestNode(t, func(c *Config) { l.FS, c.FS = c.FS, l })
-	b.topic("s", 1)
-	for range 3 {
-		b.produce("s", 0, strings.Repeat("x", 900_000)) // two segments
-	}
-	b.cfg.AdminAddr = b.node.AdminAddr()
-	b.close()
-	l.stop.Store(true)
-	opened := make(chan struct{})
-	go func() {
-		defer close(opened)
-		b.open()
-	}()
-	<-l.blocked
-	ask := func(page string) (int, string) {
-		resp, err := http.Get("http://" + b.cfg.AdminAddr + page)
-		if err != nil {
-			t.Fatal(err)
+	simulate(t, func(t *testing.T) {
+		l := &slowLog{blocked: make(chan struct{}), release: make(chan struct{})}
+		b := newTestNode(t, func(c *Config) { l.FS, c.FS = c.FS, l })
+		b.topic("s", 1)
+		for range 3 {
+			b.produce("s", 0, strings.Repeat("x", 900_000)) // two segments
 		}
-		defer resp.Body.Close()
-		body, err := io.ReadAll(resp.Body)
-		if err != nil {
-			t.Fatal(err)
+		b.cfg.AdminAddr = b.node.AdminAddr()
+		b.close()
+		l.stop.Store(true)
+		opened := make(chan struct{})
+		go func() {
+			defer close(opened)
+			b.open()
+		}()
+		<-l.blocked
+		ask := func(page string) (int, string) { return fetchPage(t, http.MethodGet, b.cfg.AdminAddr, page) }
+		if code, body := ask("/healthz"); code != http.StatusOK || body != "ok\n" {
+			t.Errorf("/healthz: %d %q", code, body)
 		}
-		return resp.StatusCode, string(body)
-	}
-	if code, body := ask("/healthz"); code != http.StatusOK || body != "ok\n" {
-		t.Errorf("/healthz: %d %q", code, body)
-	}
-	for _, page := range []string{"/readyz", "/status", "/cluster"} {
-		if code, body := ask(page); code != http.StatusServiceUnavailable ||
-			!regexp.MustCompile(`not ready: reading the log: \d+ of \d+ MB`).MatchString(body) {
-			t.Errorf("%s: %d %q", page, code, body)
+		for _, page := range []string{"/readyz", "/status", "/cluster"} {
+			if code, body := ask(page); code != http.StatusServiceUnavailable ||
+				!regexp.MustCompile(`not ready: reading the log: \d+ of \d+ MB`).MatchString(body) {
+				t.Errorf("%s: %d %q", page, code, body)
+			}
 		}
-	}
-	for page, want := range map[string]string{"/": "reading the log", "/metrics": "\ndyno_raft_leaderless 0\n"} {
-		if code, body := ask(page); code != http.StatusOK || !strings.Contains(body, want) {
-			t.Errorf("%s: %d %q", page, code, body)
+		for page, want := range map[string]string{"/": "reading the log", "/metrics": "\ndyno_raft_leaderless 0\n"} {
+			if code, body := ask(page); code != http.StatusOK || !strings.Contains(body, want) {
+				t.Errorf("%s: %d %q", page, code, body)
+			}
 		}
-	}
-	close(l.release)
-	<-opened
-	if code, body := ask("/readyz"); code != http.StatusOK {
-		t.Errorf("/readyz after startup: %d %q", code, body)
-	}
+		close(l.release)
+		<-opened
+		if code, body := ask("/readyz"); code != http.StatusOK {
+			t.Errorf("/readyz after startup: %d %q", code, body)
+		}
+	})
 }
 
 // TestStartReadsLogOnce checks that startup reads each byte of a multi-segment WAL once and recovers all records.
 func TestStartReadsLogOnce(t *testing.T) {
-	l := &slowLog{}
-	b := newTestNode(t, func(c *Config) {
-		l.FS, c.FS = c.FS, l
-		c.WAL = WALConfig{SegmentBytes: 1 << 20, BudgetBytes: 1 << 30}
-	})
-	b.topic("s", 2)
-	for range 4 {
-		b.produce("s", 0, strings.Repeat("x", 900_000))
-		b.produce("s", 1, strings.Repeat("y", 900_000), "z")
-	}
-	size := b.node.log.Size()
-	b.close()
-	l.read.Store(0)
-	b.open()
-	if read := l.read.Load(); size < 7<<20 || read > size+size/4 {
-		t.Errorf("startup read %d bytes of a %d-byte WAL", read, size)
-	}
-	for p, want := range []int64{4, 8} {
-		if start, end := b.offsets("s", int32(p)); start != 0 || end != want {
-			t.Errorf("partition %d holds [%d, %d), want [0, %d)", p, start, end, want)
+	simulate(t, func(t *testing.T) {
+		l := &slowLog{}
+		b := newTestNode(t, func(c *Config) {
+			l.FS, c.FS = c.FS, l
+			c.WAL = WALConfig{SegmentBytes: 1 << 20, BudgetBytes: 1 << 30}
+		})
+		b.topic("s", 2)
+		for range 4 {
+			b.produce("s", 0, strings.Repeat("x", 900_000))
+			b.produce("s", 1, strings.Repeat("y", 900_000), "z")
 		}
-	}
+		size := b.node.log.Size()
+		b.close()
+		l.read.Store(0)
+		b.open()
+		if read := l.read.Load(); size < 7<<20 || read > size+size/4 {
+			t.Errorf("startup read %d bytes of a %d-byte WAL", read, size)
+		}
+		for p, want := range []int64{4, 8} {
+			if start, end := b.offsets("s", int32(p)); start != 0 || end != want {
+				t.Errorf("partition %d holds [%d, %d), want [0, %d)", p, start, end, want)
+			}
+		}
+	})
 }

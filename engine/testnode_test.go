@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
-	"slices"
 	"testing"
 	"time"
 
@@ -18,17 +17,17 @@ import (
 
 	"dyno/engine/ids"
 	"dyno/engine/internal/hosting"
+	"dyno/internal/sleep"
 	"dyno/wal/vfs"
 )
 
 // testNode is a single node under test on an in-memory disk. Tests observe it through franz-go clients, the admin
 // address and the disk.
 type testNode struct {
-	t       *testing.T
-	mem     *vfs.Mem
-	cfg     Config
-	node    *Node
-	options []kgo.Opt // for every client
+	t    *testing.T
+	mem  *vfs.Mem
+	cfg  Config
+	node *Node
 }
 
 const testDir = "d/n"
@@ -37,12 +36,8 @@ const testDir = "d/n"
 // they replace FS, the new value must wrap the original disk.
 func newTestNode(t *testing.T, set ...func(*Config)) *testNode {
 	t.Helper()
-	b := &testNode{t: t, mem: vfs.NewMem(1)}
-	b.cfg = Config{
-		DataDir: testDir, KafkaAddr: "127.0.0.1:0", AdminAddr: "127.0.0.1:0", FS: b.mem,
-		WAL: testLog(),
-		Log: slog.New(slog.DiscardHandler),
-	}
+	mem := vfs.NewMem(1)
+	b := &testNode{t: t, mem: mem, cfg: testConfig(t, mem)}
 	for _, f := range set {
 		f(&b.cfg)
 	}
@@ -52,6 +47,16 @@ func newTestNode(t *testing.T, set ...func(*Config)) *testNode {
 	b.open()
 	t.Cleanup(func() { b.close() })
 	return b
+}
+
+// testConfig returns the configuration of a single node on the test's network and clock.
+func testConfig(t testing.TB, disk vfs.FS) Config {
+	booted := time.Now().Add(-time.Hour)
+	return Config{
+		DataDir: testDir, FS: disk, WAL: testLog(), Log: slog.New(slog.DiscardHandler),
+		Network: networkOf(t), KafkaAddr: "127.0.0.1:0", AdminAddr: "127.0.0.1:0",
+		BootTime: func() time.Duration { return time.Since(booted) },
+	}
 }
 
 // testLog returns the default WAL configuration for tests. With DYNO_SMALL_LOG=1 the WAL is so small that offloads,
@@ -86,9 +91,18 @@ func faulty(plan vfs.Plan, at **vfs.Faulty) func(*Config) {
 	}
 }
 
+// openNode is like Open, but first lets the simulated clock advance, because the time of a start identifies the node's
+// incarnation.
+func openNode(cfg Config) (*Node, error) {
+	if isSimulated() {
+		sleep.For(context.Background(), time.Millisecond)
+	}
+	return Open(cfg)
+}
+
 func (b *testNode) open() {
 	b.t.Helper()
-	n, err := Open(b.cfg)
+	n, err := openNode(b.cfg)
 	if err != nil {
 		b.t.Fatalf("open: %v", err)
 	}
@@ -124,10 +138,29 @@ func (b *testNode) powerCut(seed uint64) {
 	b.open()
 }
 
-// client returns a franz-go client for the node, with a short retry backoff.
+// clientDelay is the simulated time that each read of a Kafka client takes. Without the delay, a client that sends
+// requests without a pause would stop the clock, and with it the background work of the nodes.
+const clientDelay = 250 * time.Microsecond
+
+// withoutDelay makes the requests of a client take no simulated time. Consumers need this option, because franz-go
+// holds a sync.Mutex while it ends their requests.
+func withoutDelay(t *testing.T) kgo.Opt { return kgo.Dialer(dialFunc(t, 0)) }
+
+// newClient returns a franz-go client on the test's network. The client is closed when the test ends.
+func newClient(t testing.TB, opts ...kgo.Opt) *kgo.Client {
+	t.Helper()
+	cl, err := kgo.NewClient(append([]kgo.Opt{kgo.Dialer(dialFunc(t, clientDelay))}, opts...)...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(cl.Close)
+	return cl
+}
+
+// client returns a client for the node, with a short retry backoff.
 func (b *testNode) client(opts ...kgo.Opt) *kgo.Client {
 	b.t.Helper()
-	cl, err := kgo.NewClient(append([]kgo.Opt{
+	return newClient(b.t, append([]kgo.Opt{
 		kgo.SeedBrokers(b.node.KafkaAddr()),
 		kgo.MetadataMinAge(10 * time.Millisecond),
 		kgo.AlwaysRetryEOF(), // a closing node closes new connections
@@ -136,12 +169,7 @@ func (b *testNode) client(opts ...kgo.Opt) *kgo.Client {
 		kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.FetchMaxWait(time.Second),
 		kgo.ProducerBatchCompression(kgo.NoCompression()), // so that batch sizes are predictable
-	}, slices.Concat(b.options, opts)...)...)
-	if err != nil {
-		b.t.Fatal(err)
-	}
-	b.t.Cleanup(cl.Close)
-	return cl
+	}, opts...)...)
 }
 
 func (b *testNode) admin() *kadm.Client { return kadm.NewClient(b.client()) }
@@ -200,7 +228,7 @@ func (b *testNode) produce(topic string, part int32, values ...string) int64 {
 // consume reads at least n records of one partition, starting at from, and checks that their offsets are consecutive.
 func (b *testNode) consume(topic string, part int32, from int64, n int, opts ...kgo.Opt) []*kgo.Record {
 	b.t.Helper()
-	cl := b.client(append(opts, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{
+	cl := b.client(append(opts, withoutDelay(b.t), kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{
 		topic: {part: kgo.NewOffset().At(from)},
 	}))...)
 	defer cl.Close()
@@ -308,16 +336,12 @@ func (b *testNode) partition(topic string, p ids.Partition) *hosting.Replica {
 	return part.(*hosting.Replica)
 }
 
-// until polls cond until it returns true, and fails the test on a timeout.
+// until polls cond until it returns true, and fails the test on a timeout. It polls less often during a long wait.
 func until(t testing.TB, what string, cond func() bool) {
 	t.Helper()
-	ctx := testCtx(t)
-	tick := time.NewTicker(time.Millisecond)
-	defer tick.Stop()
+	ctx, begun := testCtx(t), time.Now()
 	for !cond() {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
+		if !sleep.For(ctx, min(time.Millisecond+time.Since(begun)/8, 50*time.Millisecond)) {
 			t.Fatalf("timed out waiting until %s", what)
 		}
 	}

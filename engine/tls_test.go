@@ -64,31 +64,32 @@ func (a *authority) config(t *testing.T) *tls.Config {
 // TestClusterMutualTLS checks that nodes with certificates from one CA form a cluster, and that a node with a
 // certificate from another CA cannot join.
 func TestClusterMutualTLS(t *testing.T) {
-	t.Parallel()
-	good, untrusted := testCA(t), testCA(t)
-	c := newTestCluster(t, 3, func(cfg *Config) { cfg.PeerTLS = good.config(t) })
-	c.topic("t", 3, 3)
-	c.produce("t", 0, 50)
-	c.consume("t", 50)
-	c.stop(3)
-	c.cfg[2].PeerTLS = untrusted.config(t)
-	opened := make(chan *Node)
-	go func() {
-		n, err := Open(c.cfg[2]) // returns once the other nodes use the same CA
-		if err != nil {
-			t.Error(err)
+	simulate(t, func(t *testing.T) {
+		good, untrusted := testCA(t), testCA(t)
+		c := newTestCluster(t, 3, func(cfg *Config) { cfg.PeerTLS = good.config(t) })
+		c.topic("t", 3, 3)
+		c.produce("t", 0, 50)
+		c.consume("t", 50)
+		c.stop(3)
+		c.cfg[2].PeerTLS = untrusted.config(t)
+		opened := make(chan *Node)
+		go func() {
+			n, err := Open(c.cfg[2]) // returns once the other nodes use the same CA
+			if err != nil {
+				t.Error(err)
+			}
+			opened <- n
+		}()
+		c.produce("t", 50, 50)
+		select {
+		case <-opened:
+			t.Fatal("a node with an untrusted certificate has started")
+		default:
 		}
-		opened <- n
-	}()
-	c.produce("t", 50, 50)
-	select {
-	case <-opened:
-		t.Fatal("a node with an untrusted certificate has started")
-	default:
-	}
-	c.stop(1, 2)
-	c.cfg[0].PeerTLS, c.cfg[1].PeerTLS = untrusted.config(t), untrusted.config(t)
-	c.start(1, 2)
-	c.nodes[2] = <-opened
-	c.consume("t", 100)
+		c.stop(1, 2)
+		c.cfg[0].PeerTLS, c.cfg[1].PeerTLS = untrusted.config(t), untrusted.config(t)
+		c.start(1, 2)
+		c.nodes[2] = <-opened
+		c.consume("t", 100)
+	})
 }
