@@ -3,12 +3,14 @@ package engine
 import (
 	"errors"
 	"fmt"
+	"math"
 	"path"
 	"time"
 
 	"dyno/engine/internal/datadir"
 	"dyno/engine/internal/hosting"
 	"dyno/engine/replica"
+	"dyno/internal/diskreserve"
 	"dyno/internal/problem"
 	"dyno/wal"
 )
@@ -47,19 +49,27 @@ func awaitSpace(c Config, cause error, pause time.Duration) error {
 	return n.Close()
 }
 
-// admitOversize implements multiraft.Config.AdmitOversize. It asks for room for one such entry from each worker, and
-// for one more in the WAL's queue.
+// admitOversize implements multiraft.Config.AdmitOversize.
 func (n *Node) admitOversize(bytes int) bool {
 	free, err := n.cfg.FS.Free(path.Join(n.dir.Home(), datadir.WALDir))
-	if needed := int64(n.workers()+1) * int64(bytes); err == nil && free < needed {
+	if needed := diskreserve.OversizeBytes(bytes, n.workers()); err == nil && free < needed {
 		err = fmt.Errorf("the batch has %d bytes, and needs %d bytes of free disk space", bytes, needed)
 	}
 	problem.Attempt(n.logger, problem.TaskFailing, "replicate a batch that exceeds a WAL segment", err)
 	return err == nil && bytes <= entryBytesMax+pieceSlackBytes
 }
 
-// queueBytes is how much the Raft workers may have queued for the WAL. drainBytes is how much they may add in one pass
-// over their mailboxes, for proposals and again for entries from peers. The sum must fit into the segment that is
-// reserved for a full disk.
-func (n *Node) queueBytes() int64 { return min(64<<20, n.cfg.WAL.SegmentBytes/2) }
-func (n *Node) drainBytes() int64 { return n.cfg.WAL.SegmentBytes / 8 }
+func (c *Config) reserves() diskreserve.Plan {
+	return diskreserve.Plan{SegmentBytes: c.WAL.SegmentBytes}
+}
+
+// spareBytes implements multiraft.Config.SpareBytes.
+func (n *Node) spareBytes() int64 { return n.cfg.reserves().SpareBytes(n.log.Room()) }
+
+// compactionBytes implements reclaim.CleanerConfig.SpareBytes.
+func (n *Node) compactionBytes() int64 {
+	if !n.log.Full() {
+		return math.MaxInt64
+	}
+	return n.cfg.reserves().CompactionBytes(n.log.Room(), n.log.HeldBack())
+}

@@ -127,12 +127,11 @@ func (c *Config) fitDisk(given WALConfig, dir *datadir.Dir) {
 	c.WAL.SpareSegments = min(c.WAL.SpareSegments, c.WAL.sparesMax())
 }
 
-// workers returns the number of Raft workers. When the disk becomes full, each worker may still append a batch to the
-// reserved segment, so the small segments of a small disk allow fewer workers.
+// workers returns the number of Raft workers. The reserved segment of a small disk allows fewer workers.
 func (n *Node) workers() int {
 	workers := n.cfg.memory().workers
 	if n.storage.FileBytesMax > 0 {
-		return min(workers, int(max(1, n.cfg.WAL.SegmentBytes/segmentBytesMin)))
+		return min(workers, n.cfg.reserves().Workers())
 	}
 	return workers
 }

@@ -148,7 +148,7 @@ func newNode(c Config, dir *datadir.Dir) *Node {
 	n := &Node{cfg: c, dir: dir, logger: c.Log.With("node", dir.Node), wake: newWakeups(),
 		replicas: hosting.NewManager()}
 	n.life = lifecycle.NewState(n.logger)
-	n.reserve = reclaim.NewReserve(c.FS, dir.Path, c.WAL.SegmentBytes/reserveDivisor)
+	n.reserve = reclaim.NewReserve(c.FS, dir.Path, c.reserves().FileBytes())
 	n.events = events.NewQueue(eventLog{n.logger, n.life, n.wake, c.Listener})
 	meta := metastore.Config{
 		Dir: dir, Now: c.Now, Log: n.logger,
@@ -248,7 +248,7 @@ func (n *Node) openLog() error {
 		Salvage: n.peers != nil || n.cfg.WAL.Salvage, Notice: walNotices(n.events),
 		Progress:  func(done, total int64) { life.SetProgress("reading the log: %d of %d MB", done/1e6, total/1e6) },
 		HeadBytes: partition.ReplayBytes, HeadsBytesMax: n.cfg.WAL.TailBytes, // the tail cache is still empty
-		QueueBytesMax: n.queueBytes() + 2*n.drainBytes(),
+		QueueBytesMax: n.cfg.reserves().InFlightBytes(),
 		WriteBytesMax: n.cfg.memory().frame, OversizeBytesMax: entryBytesMax + pieceSlackBytes,
 	})
 	if errors.Is(err, wal.ErrCorrupt) {
@@ -314,7 +314,7 @@ func (n *Node) batchBytesMax() int64 {
 }
 
 func (n *Node) openRaft() (err error) {
-	experiment, now, memory := n.cfg.Experiment, n.cfg.Now, n.cfg.memory()
+	experiment, now, memory, reserves := n.cfg.Experiment, n.cfg.Now, n.cfg.memory(), n.cfg.reserves()
 	cfg := multiraft.Config{
 		Node: n.dir.Node, Log: n.raftLog(), Listener: n.events, TailBytes: n.cfg.WAL.TailBytes,
 		Tick: n.cfg.Timeouts.tick(), Poll: experiment.PollInterval(), Clock: n.cfg.BootTime,
@@ -325,12 +325,11 @@ func (n *Node) openRaft() (err error) {
 			QuietTicks: quietTicks, ProposeSeparately: experiment.Batch == variants.BatchSingle,
 			// A network with a longer round-trip time needs more bytes in flight.
 			InflightBytesMax: int64(n.cfg.Timeouts.scale()) * inflightBytes,
-			// A message that arrives just before the disk is full must fit into the reserved segment.
-			MessageBytesMax: min(messageBytes, n.cfg.WAL.SegmentBytes/4),
+			MessageBytesMax:  min(messageBytes, reserves.MessageBytes()),
 		},
 		// An entry exceeds a segment only if it is a compacted batch, or if its leader has larger segments.
 		EntryBytesMax: int(min(entryBytesMax, n.log.RecordBytesMax())), AdmitOversize: n.admitOversize,
-		DrainBytesMax: n.drainBytes(), QueueBytesMax: n.queueBytes(),
+		DrainBytesMax: reserves.DrainBytes(), QueueBytesMax: reserves.QueueBytes(),
 		NowMS:                 func() int64 { return now().UnixMilli() },
 		CatchUpBytesPerSecond: max(0, n.cfg.Limits.CatchUpBytesPerSecond), Scheduler: n.disk,
 	}

@@ -21,24 +21,19 @@ import (
 	"dyno/engine/partition"
 	"dyno/engine/replica"
 	"dyno/engine/store"
+	"dyno/internal/diskreserve"
 )
 
 const (
 	// reclaimWorkers is how many partitions are written and synced at a time. Concurrent syncs can share one commit of
 	// the file system's journal.
 	reclaimWorkers = 8
-	// lowSpaceSegments is the threshold for low disk space, in units of the WAL segment size. With less free space, the
-	// offloader reclaims all bytes of deleted batches, and copies batches out of the WAL segments instead of leaving
-	// them there.
-	lowSpaceSegments = 16
 	// settleTime is how long a shared segment's live bytes must be unchanged before its unused ranges are freed.
 	settleTime = 3 * time.Second
 	// sharedBatchBytesDefault is just below the Java client's default batch size of 16 KiB.
 	sharedBatchBytesDefault = 12 << 10
 	// sortInterval is how often the node looks for segments to sort, unless they are due sooner.
 	sortInterval = 2 * time.Second
-	// reserveDivisor divides the WAL segment size to give the size of reclaim.Reserve.
-	reserveDivisor = 4
 )
 
 // stagedMax returns how many partitions may keep their files open while data is offloaded from the WAL. Each partition
@@ -50,10 +45,6 @@ func stagedMax() int {
 	}
 	return int(min(max(files.Cur/16, 1), 4096))
 }
-
-// spareBytes implements multiraft.Config.SpareBytes. Three quarters of a segment are kept for freeing space: half a
-// segment for the entries that the offloader rewrites, and the rest for deletions, metadata and elections.
-func (n *Node) spareBytes() int64 { return n.log.Room() - n.cfg.WAL.SegmentBytes*3/4 }
 
 // startRetention starts the goroutine that enforces retention.
 func (n *Node) startRetention() {
@@ -87,7 +78,7 @@ func (n *Node) holdBackForCleaning() {
 			continue
 		}
 		if s := view.TopicSettings(t); s.Compact && s.CleanInSteps {
-			n.log.HoldBack(reclaim.CleaningSegments)
+			n.log.HoldBack(diskreserve.CompactionSegments)
 			return
 		}
 	}
@@ -100,14 +91,9 @@ func (n *Node) startCleaner() {
 	n.cleaner = reclaim.NewCleaner(reclaim.CleanerConfig{
 		Scheduler: n.disk,
 		Sweeper:   n.sweeper, Every: every, StepBytes: min(partition.CompactedFileBytes, segmentBytes/2),
-		WALGrowth: func() int64 { return max(0, budget-log.Size()) },
-		SpareBytes: func() int64 {
-			if log.Full() { // the rest is for the offloader and for essential groups
-				return log.Room() - segmentBytes*3/4 - min(log.HeldBack(), segmentBytes/2)
-			}
-			return math.MaxInt64
-		},
-		Replicas: n.replicas, Clock: n.raft, PieceBytes: int(min(pieceBytes, n.batchBytesMax()/4)), Logger: n.logger,
+		WALGrowth:  func() int64 { return max(0, budget-log.Size()) },
+		SpareBytes: n.compactionBytes,
+		Replicas:   n.replicas, Clock: n.raft, PieceBytes: int(min(pieceBytes, n.batchBytesMax()/4)), Logger: n.logger,
 		EntryBytesMax: int(n.batchBytesMax()), InflatedBytesMax: keyBytesMax,
 		Limits: func() (int64, float64) {
 			v := meta.Configs()
@@ -203,7 +189,7 @@ func (n *Node) adoptLogStarts(ctx context.Context, peer ids.NodeID) {
 func (n *Node) startOffloader() {
 	n.storage.Shared.SettleTime = settleTime
 	node := reclaimNode{n.life, n.dir, n.meta, n.cfg.WAL.SegmentBytes}
-	lowOnSpace := func() bool { return !node.hasRoom(datadir.WALDir, lowSpaceSegments) }
+	lowOnSpace := func() bool { return !node.hasRoom(datadir.WALDir, n.cfg.reserves().LowSpaceBytes()) }
 	n.sweeper = &reclaim.Sweeper{Replicas: n.replicas, Logger: n.logger, WAL: n.log, LowOnSpace: lowOnSpace,
 		Room: node.room, Reserve: n.reserve}
 	shares := n.cfg.WAL.SharedBatchBytes < n.cfg.WAL.SegmentBytes
@@ -257,11 +243,11 @@ func (r reclaimNode) room() int64 {
 }
 
 // HasRoom implements reclaim.Node.
-func (r reclaimNode) HasRoom() bool { return r.hasRoom(".", 1) }
+func (r reclaimNode) HasRoom() bool { return r.hasRoom(".", r.segmentBytes) }
 
-// hasRoom reports whether the disk that holds dir has room for the given number of WAL segments. dir is relative to the
-// node's home directory.
-func (r reclaimNode) hasRoom(dir string, segments int64) bool {
+// hasRoom reports whether the disk that holds dir has the given free space. dir is relative to the node's home
+// directory.
+func (r reclaimNode) hasRoom(dir string, bytes int64) bool {
 	free, err := r.dir.FS.Free(path.Join(r.dir.Home(), dir))
-	return err == nil && free >= segments*r.segmentBytes
+	return err == nil && free >= bytes
 }

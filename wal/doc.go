@@ -296,7 +296,7 @@
 //
 // One segment is reserved so that a full disk does not stop the node. Once Raft has assigned an index to an entry, the
 // entry must be stored. All data that can be in flight at one time fits into the reserved segment (see
-// Options.QueueBytesMax, and DrainBytesMax in engine/multiraft). Changes to the cluster metadata also use the reserved
+// Options.QueueBytesMax, and package internal/diskreserve). Changes to the cluster metadata also use the reserved
 // segment, so a flood of new topics could fill that segment and stop the node. HoldBack reserves more segments.
 //
 // # Write strategy

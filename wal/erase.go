@@ -176,7 +176,7 @@ func (p *pool) keepsReleased(name string) (stale contents, keep bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	// The flusher may already count on this file, and another program could take the space of a deleted file.
-	stale, needed := p.erasing.released[name], p.full || p.count() <= p.reserved()+1
+	stale, needed := p.erasing.released[name], p.full || p.segments().Unreserved() <= 1
 	return stale, !p.erasing.on || needed || !p.newFileIsCheaper(stale)
 }
 

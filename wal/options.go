@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"dyno/internal/diskreserve"
 	"dyno/internal/iosched"
 	"dyno/wal/vfs"
 )
@@ -26,7 +27,7 @@ const (
 func (o *Options) setDefaults() {
 	o.FS = cmp.Or(o.FS, vfs.OS())
 	o.SegmentBytes = cmp.Or(o.SegmentBytes, 64<<20)
-	o.QueueBytesMax = cmp.Or(o.QueueBytesMax, min(64<<20, o.SegmentBytes/2))
+	o.QueueBytesMax = cmp.Or(o.QueueBytesMax, o.reserves().QueueBytes())
 	o.WriteBytesMax = cmp.Or(o.WriteBytesMax, 12<<20)
 	o.HeadsBytesMax = cmp.Or(o.HeadsBytesMax, 128<<20)
 	o.SpareSegments = cmp.Or(o.SpareSegments, 2)
@@ -43,6 +44,8 @@ func (o *Options) setDefaults() {
 		o.Progress = func(int64, int64) {}
 	}
 }
+
+func (o *Options) reserves() diskreserve.Plan { return diskreserve.Plan{SegmentBytes: o.SegmentBytes} }
 
 func (o *Options) validate() error {
 	switch {

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"dyno/internal/diskreserve"
 	"dyno/internal/iosched"
 	"dyno/internal/mutant"
 	"dyno/wal/vfs"
@@ -80,8 +81,10 @@ func (p *pool) kick() {
 // usable reports whether a file can become a segment without further zero-filling; p.mu is held.
 func (p *pool) usable(z *zeros) bool { return !p.zeroedOnly || z.missing(p.l.opts.SegmentBytes) == 0 }
 
-// reserved returns the number of segments that only an Append with Reserve may use. The caller holds p.mu.
-func (p *pool) reserved() int { return 1 + p.heldBack }
+// segments describes the segments that the pool could give to the flusher. The caller holds p.mu.
+func (p *pool) segments() diskreserve.Segments {
+	return diskreserve.Segments{Usable: p.count(), HeldBack: p.heldBack, NoSpace: p.full}
+}
 
 // sparesWanted returns the number of spare files that the pool creates. The caller holds p.mu.
 func (p *pool) sparesWanted() int { return p.l.opts.SpareSegments + p.heldBack }
@@ -104,9 +107,7 @@ func (p *pool) available(zeroedOnly bool) int {
 }
 
 // get returns the ready segment, waiting for the pool to prepare one if necessary. It fails with ErrDiskFull if no
-// segment can be created, or if only the reserved segment is left and the argument reserve is false. The last segment
-// is handed out only when the disk is known to be full. Otherwise, submissions with Reserve could fill that segment
-// while Log.Full still returns false.
+// segment can be created, or if only the reserved segment is left and the argument reserve is false.
 func (p *pool) get(reserve bool) (*segment, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -115,16 +116,13 @@ func (p *pool) get(reserve bool) (*segment, error) {
 		if p.err != nil {
 			return nil, p.err
 		}
-		n, need := p.count(), p.reserved()+1
-		if reserve {
-			need = 1
-		}
-		if p.ready != nil && !p.filling && p.usable(&p.ready.zeros) && (n > p.reserved() || reserve && p.full) {
+		left := p.segments()
+		if p.ready != nil && !p.filling && p.usable(&p.ready.zeros) && left.Grants(reserve) {
 			s := p.ready
 			p.ready = nil
 			p.kick()
 			return s, nil
-		} else if n < need && p.full {
+		} else if left.Refuses(reserve) {
 			return nil, ErrDiskFull
 		}
 		if !waits {
@@ -140,7 +138,11 @@ func (p *pool) get(reserve bool) (*segment, error) {
 func (p *pool) awaitAllocation() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for p.available(false) <= p.reserved() && !p.full && !p.noFD && p.err == nil {
+	for !p.full && !p.noFD && p.err == nil {
+		allocated := diskreserve.Segments{Usable: p.available(false), HeldBack: p.heldBack}
+		if allocated.Unreserved() > 0 {
+			return
+		}
 		p.changed.Wait()
 	}
 }
@@ -149,14 +151,14 @@ func (p *pool) awaitAllocation() {
 func (p *pool) isFull() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.full && p.count() <= p.reserved()
+	return p.full && p.segments().Full() // each pass of a Raft worker asks, so count only on a full disk
 }
 
 // exhausted reports whether the flusher has taken the pool's last segment and the disk has no space for a new file.
 func (p *pool) exhausted() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.full && p.count() == 0
+	return p.segments().Exhausted()
 }
 
 // empty reports whether the pool has no usable segment.

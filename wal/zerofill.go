@@ -148,7 +148,7 @@ func (p *pool) addUsable() error {
 // allocate creates and preallocates the spare's file. The result reserved is true if the file system guarantees that
 // writes to the file need no more space.
 func (s *spare) allocate(o *Options, heldBack int64) (reserved bool, err error) {
-	if err := o.checkMargin(o.SegmentBytes + heldBack); err != nil {
+	if err := o.checkMargin(o.SegmentBytes, heldBack); err != nil {
 		return false, err
 	}
 	if s.file, err = o.FS.Create(path.Join(o.Dir, s.name)); err != nil {
@@ -163,13 +163,13 @@ func (s *spare) allocate(o *Options, heldBack int64) (reserved bool, err error) 
 
 // CheckMargin returns syscall.ENOSPC if the file system uses copy-on-write, and storing more bytes would take the free
 // space that the log needs to overwrite its prepared segments. Call it before adding much data to the log's disk.
-func (l *Log) CheckMargin(bytes int64) error { return l.opts.checkMargin(bytes + l.HeldBack()) }
+func (l *Log) CheckMargin(bytes int64) error { return l.opts.checkMargin(bytes, l.HeldBack()) }
 
-func (o *Options) checkMargin(bytes int64) error {
+func (o *Options) checkMargin(bytes, heldBack int64) error {
 	if !vfs.CopiesOnWrite(o.FS, o.Dir) {
 		return nil
 	}
-	margin := int64(o.SpareSegments+2) * o.SegmentBytes // the spares, the ready segment and the current segment
+	margin := o.reserves().MarginBytes(o.SpareSegments, heldBack)
 	if free, err := o.FS.Free(o.Dir); err == nil && free-bytes < margin {
 		return fmt.Errorf("%w: a copy-on-write file system must keep %d bytes free", syscall.ENOSPC, margin)
 	}
@@ -241,7 +241,7 @@ func (w *flusher) needsZeros() bool {
 func (p *pool) admitZeros() (op iosched.Op, bytes int64) {
 	p.zerosRetry = burstGapMin
 	switch {
-	case p.zeroedOnly && (p.available(true) <= p.reserved()+1 || !p.running):
+	case p.zeroedOnly && (p.segments().Unreserved() <= 1 || !p.running):
 		p.l.opts.Scheduler.Wait(iosched.Commit, zeroUrgentBytes, 1)
 		return op, zeroUrgentBytes
 	case !p.zeroedOnly && !p.zerosPay():

@@ -45,14 +45,9 @@
 // # Full disk
 //
 // When Log.Full reports that no further segment can be created, new and queued proposals fail with ErrDiskFull. Entries
-// from peers are dropped as if the network had lost them. There are two exceptions: the node accepts all entries of the
-// metadata group, and a small allowance of entries from other groups. Without these exceptions a node with a full disk
-// could not start in a cluster, and no topic could be deleted to free space.
-//
-// The log usually has more reserved space than these exceptions need, and Config.SpareBytes reports the rest. Followers
-// use a part of it for the entries that their leaders have already accepted. Essential groups, which store consumer
-// groups, keep accepting proposals until it is used up. A part of it is held back for groups whose leaders free space
-// by appending entries (Spec.FreesSpace); see diskreserve.go.
+// from peers are dropped as if the network had lost them. Package internal/diskreserve decides on the exceptions: the
+// metadata group, groups with Spec.Essential or Spec.FreesSpace, and a small allowance for other groups. Without these
+// exceptions a node with a full disk could not start in a cluster, and no topic could be deleted to free space.
 //
 // Every append is allowed to use the log's reserved space. So there is still space for entries that Raft has already
 // accepted, for votes, for a new leader's first entry and for deletions. Reads keep working. If the reserved space runs

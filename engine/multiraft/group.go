@@ -10,6 +10,7 @@ import (
 	"dyno/engine/events"
 	"dyno/engine/ids"
 	"dyno/engine/replica"
+	"dyno/internal/diskreserve"
 	"dyno/wal"
 )
 
@@ -77,12 +78,25 @@ func (g *Group) admit(p *replica.Proposal) error {
 		return fmt.Errorf("%w: the proposal has %d bytes, but the limit is %d bytes", ErrTooLarge, len(p.Data),
 			g.m.cfg.EntryBytesMax)
 	case !p.Reserve && g.m.full.Load() && g.m.cfg.Log.Full(): // recheck the log if a worker found it full
-		if size := int64(len(p.Data)); !g.spec.Essential || size > g.m.cfg.DrainBytesMax ||
-			size > g.m.cfg.SpareBytes() {
+		if !g.spec.Essential ||
+			!diskreserve.FitsEssentialSpace(int64(len(p.Data)), g.m.cfg.SpareBytes(), g.m.cfg.DrainBytesMax) {
 			return replica.ErrDiskFull
 		}
 	}
 	return nil
+}
+
+// reserveUser classifies the group for a full disk. Only the worker may call it.
+func (g *Group) reserveUser() diskreserve.User {
+	switch {
+	case g.spec.Group == ids.MetadataGroup:
+		return diskreserve.Metadata
+	case g.spec.Essential:
+		return diskreserve.Essential
+	case g.spec.FreesSpace != nil && g.spec.FreesSpace():
+		return diskreserve.Compacting
+	}
+	return diskreserve.Ordinary
 }
 
 // ProposeAll queues a list of proposals so that the worker receives them together. They go to Raft in one message,

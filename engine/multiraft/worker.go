@@ -1,7 +1,6 @@
 package multiraft
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"runtime/pprof"
@@ -14,6 +13,7 @@ import (
 	"dyno/engine/ids"
 	"dyno/engine/replica"
 	"dyno/engine/transport"
+	"dyno/internal/diskreserve"
 	"dyno/internal/mutant"
 )
 
@@ -66,10 +66,7 @@ type worker struct {
 	backlog      backlogQueue
 	currentUntil time.Duration // the last value that this worker has stored in Manager.currentUntil
 
-	reserveUsed int64 // bytes accepted from leaders since the disk became full; see usesReserve
-	held        int64 // the result of Config.HeldBytes
-	fullSince   time.Time
-	spare       int64 // Config.SpareBytes at the start of this loop iteration; valid only if the disk is full
+	reserves diskreserve.Account
 }
 
 func (m *Manager) newWorker() *worker {
@@ -81,6 +78,7 @@ func (m *Manager) newWorker() *worker {
 	} else if most := m.cfg.DrainBytesMax; most > 0 { // DrainBytesMax does not apply to a polling worker
 		w.out.ProposeMax = max(1, most/int64(m.cfg.Workers))
 	}
+	w.reserves = diskreserve.Account{DrainBytes: m.cfg.DrainBytesMax, AllowanceBytes: w.out.ProposeMax}
 	w.tail.max = m.cfg.TailBytes / int64(m.cfg.Workers)
 	w.peers = map[ids.NodeID]*peer{}
 	return w
@@ -137,9 +135,9 @@ func (w *worker) drain(in *inbox) {
 		w.m.full.Store(w.out.Full)
 	}
 	if w.out.Full {
-		w.spare, w.held, w.fullSince = w.m.cfg.SpareBytes(), w.m.cfg.HeldBytes(), cmp.Or(w.fullSince, time.Now())
+		w.reserves.NoteFull(w.m.cfg.SpareBytes(), w.m.cfg.HeldBytes(), time.Now())
 	} else {
-		w.reserveUsed, w.fullSince = 0, time.Time{}
+		w.reserves.NoteRoom()
 	}
 	now := w.m.cfg.NowMS()
 	if w.m.paces() {
@@ -234,7 +232,7 @@ func (w *worker) stepMessage(g *Group, m *raftpb.Message) (size int64) {
 			replica.ErrDamaged, g.spec.Group, largest, w.m.cfg.EntryBytesMax))
 	case m.Type == raftpb.MsgUnreachable:
 		g.rep.Unreachable(ids.ReplicaID(m.From))
-	case w.out.Full && m.Type == raftpb.MsgApp && !w.usesReserve(g, size),
+	case w.out.Full && m.Type == raftpb.MsgApp && !w.reserves.Follow(g.reserveUser(), size),
 		largest > w.m.cfg.EntryBytesMax && !w.m.cfg.AdmitOversize(largest):
 		// There is no space for the entries, so drop the message. The leader resends them later. Heartbeats still
 		// get a response.
@@ -283,7 +281,7 @@ func (w *worker) processGroup(g *Group, now int64) {
 		g.waiting = g.waiting[:0]
 	}
 	full, proposed := w.out.Full, w.out.Proposed
-	w.out.Full = full && !(g.spec.Essential && w.spare > 0)
+	w.out.Full = full && !(g.spec.Essential && w.reserves.HasEssentialSpace())
 	err := g.rep.Process(now, &w.out)
 	w.out.Full = full
 	w.noteTurn(g, w.out.Proposed-proposed)

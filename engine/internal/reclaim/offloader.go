@@ -12,6 +12,7 @@ import (
 	"dyno/engine/internal/hosting"
 	"dyno/engine/replica"
 	"dyno/engine/store"
+	"dyno/internal/diskreserve"
 	"dyno/wal"
 )
 
@@ -281,11 +282,16 @@ func (o *Offloader) emptyWithoutRoom(ctx context.Context, seg wal.SegmentInfo) e
 	return o.cfg.Reserve.use(func() error {
 		pinned := o.roundPinned
 		p := o.newPass([]wal.SegmentInfo{seg})
-		if o.roundPinned, p.shareAll = pinned, true; p.stayingBytes() > max(log.Room()-o.cfg.SegmentBytes*3/2, 0) {
+		o.roundPinned, p.shareAll = pinned, true
+		if !o.reserves().MayShare(p.stayingBytes(), log.Room()) {
 			return wal.ErrDiskFull
 		}
 		return p.run(ctx)
 	})
+}
+
+func (o *Offloader) reserves() diskreserve.Plan {
+	return diskreserve.Plan{SegmentBytes: o.cfg.SegmentBytes}
 }
 
 // lowOnSpace reports whether the WAL's disk is full or nearly full.
@@ -315,8 +321,8 @@ func (o *Offloader) stillLive(seq uint64, err error) error {
 // only blocks the way to emptier segments.
 func (o *Offloader) relocateOldest() error {
 	seg, _ := o.cfg.WAL.Oldest()
-	if live, half := liveBytes(&seg), o.cfg.SegmentBytes/2; live > half &&
-		(o.cfg.WAL.Room() < live+half || !o.blocksEmptier(seg.Seq)) {
+	if live := liveBytes(&seg); live > o.reserves().RewriteBytes() &&
+		(!o.reserves().MayRewriteBlocker(live, o.cfg.WAL.Room()) || !o.blocksEmptier(seg.Seq)) {
 		return wal.ErrDiskFull
 	}
 	for _, run := range seg.Runs {
@@ -342,7 +348,7 @@ func (o *Offloader) blocksEmptier(oldest uint64) bool {
 	var emptier uint64
 	for seg, ok := o.cfg.WAL.Next(0); ok; seg, ok = o.cfg.WAL.Next(seg.Seq) {
 		n := liveBytes(&seg)
-		if live += n; n <= o.cfg.SegmentBytes/2 {
+		if live += n; n <= o.reserves().RewriteBytes() {
 			emptier = seg.Seq
 		}
 	}

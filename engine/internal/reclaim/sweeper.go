@@ -15,6 +15,7 @@ import (
 	"dyno/engine/partition"
 	"dyno/engine/replica"
 	"dyno/engine/store"
+	"dyno/internal/diskreserve"
 	"dyno/internal/mutant"
 	"dyno/internal/problem"
 	"dyno/internal/sleep"
@@ -66,8 +67,6 @@ func (f *fileUse) gain() int64 { return f.CoveredBytes - f.CoveredBatches*hollow
 func (f *fileUse) worthFreeing() bool { return f.gain() >= max(f.Bytes/hollowDivisor, hollowGainMin) }
 
 const (
-	// CleaningSegments is the number of WAL segments that are held back for the steps on a full disk.
-	CleaningSegments = 2
 	// busyInterval is how soon a sweep is repeated after it has found new steps, so that their space comes back
 	// quickly.
 	busyInterval = 200 * time.Millisecond
@@ -106,7 +105,7 @@ func (s *Sweeper) sweepOnce(ctx context.Context) (busy bool) {
 	heldBack, measure := 0, sync.OnceValue(s.need)
 	for _, r := range s.Replicas.List() {
 		if r.ExpireRefusals(time.Now()); r.Settings().Compact && r.CleansInSteps() && !hosting.IsInternal(r.Name) {
-			heldBack = CleaningSegments
+			heldBack = diskreserve.CompactionSegments
 		}
 		if r.Plain() && !r.Settings().Compact || ctx.Err() != nil {
 			continue
