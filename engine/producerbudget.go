@@ -10,6 +10,7 @@ import (
 
 	"dyno/engine/admin"
 	"dyno/engine/ids"
+	"dyno/engine/internal/health"
 	"dyno/engine/internal/hosting"
 	"dyno/engine/internal/lifecycle"
 	"dyno/engine/internal/metastore"
@@ -27,21 +28,21 @@ const (
 )
 
 // producerWatch reports a problem if the budget for producers runs out, and tells the node's replicas about the
-// budgets of the other nodes. It sends no request while no new producers arrive.
+// budgets of the other nodes. Heartbeats say which budgets are used up, so a node with room gets no request.
 type producerWatch struct {
 	replicas *hosting.Manager
 	meta     *metastore.Store
+	health   *health.View
 	client   *admin.Client // nil for a single node
 	log      *slog.Logger
 
-	polled partition.ProducerStats // as of the last poll
+	// These fields hold the values at the last poll.
+	polled partition.ProducerStats
+	usedUp []ids.NodeID
 }
 
 func (n *Node) startProducerWatch() {
-	w := &producerWatch{replicas: n.replicas, meta: n.meta, log: n.logger}
-	if n.peers != nil {
-		w.client = n.peers.Client
-	}
+	w := &producerWatch{replicas: n.replicas, meta: n.meta, health: n.health, client: n.client(), log: n.logger}
 	n.onClose(lifecycle.Every(producerInterval, w.check).Close)
 }
 
@@ -54,13 +55,14 @@ func (w *producerWatch) check(ctx context.Context) {
 			s.Producers, s.Max, w.describeRefusedTopics(), remedy)
 	}
 	problem.Raise(w.log, problem.LimitReached, "memory for producers", nearlyFull)
+	usedUp := w.health.WithoutRoomForProducers()
 	if s.Refused > w.polled.Refused {
 		problem.Note(w.log, problem.LimitReached, "new producers", fmt.Errorf(
 			"%d batches were refused, because a node or a partition has too many producers; %s", s.Refused, remedy))
-	} else if s.Admitted-w.polled.Admitted < producersPerPoll {
+	} else if s.Admitted-w.polled.Admitted < producersPerPoll && slices.Equal(usedUp, w.usedUp) {
 		return
 	}
-	w.polled = s
+	w.polled, w.usedUp = s, usedUp
 	if w.client != nil {
 		w.poll(ctx)
 	}
@@ -84,10 +86,14 @@ func (w *producerWatch) describeRefusedTopics() string {
 	return "; these topics get no new producer: " + strings.Join(names, ", ")
 }
 
-// poll asks the other nodes about their budgets. A node that does not answer must not block new producers.
+// poll asks the other nodes which topics have reached their limits, unless a node has reported that it has room. A
+// node that does not answer must not block new producers.
 func (w *producerWatch) poll(ctx context.Context) {
 	use := map[ids.NodeID]hosting.ProducerUse{}
 	for _, peer := range w.meta.OtherNodes() {
+		if w.health.Of(peer).Producers == health.BudgetHasRoom {
+			continue
+		}
 		limited, cancel := context.WithTimeout(ctx, producerInterval)
 		if sizes, err := w.client.Sizes(limited, peer); err == nil {
 			if use[peer] = sizes.TopicProducerPercents; use[peer] == nil { // an older node has one limit for all topics

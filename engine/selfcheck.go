@@ -47,6 +47,7 @@ func (n *Node) checkSelf(ctx context.Context) {
 // describeSelf supplies this node's reports to the other nodes.
 func (n *Node) describeSelf() health.Local {
 	l := health.Local{Stopping: n.life.DrainPhase() != nil, DiskFull: n.log.Full(), Controller: n.meta.Controller()}
+	l.ProducersFull = n.replicas.ProducerStats().Percent() >= 100
 	l.Disk.Syncs, l.Disk.Bytes, l.Disk.Time = n.log.Work()
 	l.Clients.Received, l.Clients.Sent = n.front.Traffic()
 	return l

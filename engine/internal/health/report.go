@@ -41,6 +41,9 @@ const (
 	slow
 	outdated
 	catchingUp
+	// An older dyno and a starting node set neither of the flags for the budget for producers.
+	producersFit
+	producersFull
 )
 
 func (f flags) has(flag flags) bool { return f&flag != 0 }

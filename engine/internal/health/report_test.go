@@ -34,3 +34,17 @@ func TestReportFromArbitraryBytes(t *testing.T) {
 		}
 	})
 }
+
+func TestBudgetForProducersIsReported(t *testing.T) {
+	inMesh(t, 2, func(t *testing.T, m *mesh) {
+		for _, want := range []Budget{BudgetUsedUp, BudgetHasRoom} {
+			m.nodes[1].local.ProducersFull = want == BudgetUsedUp
+			if m.run(time.Second); m.state(1, 2).Producers != want {
+				t.Errorf("got %+v, want the budget %d", m.state(1, 2), want)
+			}
+		}
+	})
+	if s := stateOf(2, &report{run: 1, flags: catchingUp<<1 - 1}); s.Producers != BudgetUnknown {
+		t.Errorf("the flags of an older dyno give %+v", s)
+	}
+}

@@ -50,6 +50,7 @@ type Config struct {
 // Local is what a node knows of itself.
 type Local struct {
 	Stopping, DiskFull bool
+	ProducersFull      bool // the budget for producers is used up
 	Controller         ids.NodeID
 	Disk               DiskTotals
 	Clients            Traffic
@@ -80,10 +81,21 @@ type State struct {
 
 	// The node's last report supplies these fields.
 	Stopping, DiskFull bool
-	Slow               bool // the node's disk or link is much slower than those of the other nodes
-	Outdated           bool // the node's metadata may be out of date
-	CatchingUp         bool // the node receives entries that were committed long ago
+	Slow               bool   // the node's disk or link is much slower than those of the other nodes
+	Outdated           bool   // the node's metadata may be out of date
+	CatchingUp         bool   // the node receives entries that were committed long ago
+	Producers          Budget // the node's memory for idempotent and transactional producers
 }
+
+// Budget is what a node has reported of one of its budgets.
+type Budget int8
+
+// The states of a budget.
+const (
+	BudgetUnknown Budget = iota // the node is starting, or runs an older dyno
+	BudgetHasRoom
+	BudgetUsedUp
+)
 
 // Down reports whether the node must be left out of in-sync sets and majorities.
 func (s State) Down() bool { return s.Fenced || s.Silent }
@@ -176,6 +188,16 @@ func (v *View) All() (all []State) {
 	return all
 }
 
+// WithoutRoomForProducers returns the other nodes whose budget for producers is used up, in ascending order.
+func (v *View) WithoutRoomForProducers() (nodes []ids.NodeID) {
+	for _, s := range *v.states.Load() {
+		if s.Producers == BudgetUsedUp && s.Node != v.cfg.Node {
+			nodes = append(nodes, s.Node)
+		}
+	}
+	return nodes
+}
+
 // Outdated returns the reason why this node's metadata may be out of date, or nil. It takes no lock.
 func (v *View) Outdated() error { return *v.outdated.Load() }
 
@@ -258,8 +280,14 @@ func (v *View) update(local *Local) (changed bool) {
 }
 
 func stateOf(node ids.NodeID, r *report) State {
-	return State{Node: node, Reports: r.run != 0, Stopping: r.has(stopping), DiskFull: r.has(diskFull),
+	s := State{Node: node, Reports: r.run != 0, Stopping: r.has(stopping), DiskFull: r.has(diskFull),
 		Slow: r.has(slow), Outdated: r.has(outdated), CatchingUp: r.has(catchingUp)}
+	if r.has(producersFit) {
+		s.Producers = BudgetHasRoom
+	} else if r.has(producersFull) {
+		s.Producers = BudgetUsedUp
+	}
+	return s
 }
 
 func (v *View) describeSelf(local *Local, now time.Time) {
@@ -271,6 +299,7 @@ func (v *View) describeSelf(local *Local, now time.Time) {
 	}
 	backlogAt := time.Duration(v.backlogAt.Load())
 	v.own.flags = flagIf(local.Stopping, stopping) | flagIf(local.DiskFull, diskFull) |
+		flagIf(!local.ProducersFull, producersFit) | flagIf(local.ProducersFull, producersFull) |
 		flagIf(v.diskJudge.slow || v.linkJudge.slow, slow) | flagIf(v.Outdated() != nil, outdated) |
 		flagIf(backlogAt != 0 && now.Sub(v.started)-backlogAt < catchingUpFor, catchingUp)
 }
