@@ -12,6 +12,7 @@ import (
 
 	"dyno/engine/events"
 	"dyno/engine/ids"
+	"dyno/engine/internal/memory"
 	"dyno/engine/internal/peers"
 	"dyno/engine/metadata"
 	"dyno/engine/multiraft"
@@ -147,7 +148,7 @@ type WALConfig struct {
 	// MoveEvery is how often the offloader checks the size of a WAL that is near its budget; the default is 100 ms.
 	// While the WAL is far below the budget, the interval grows to at most one second.
 	MoveEvery time.Duration
-	// TailBytes is the size of the in-memory cache of the newest WAL entries. The default is an eighth of
+	// TailBytes is the size of the in-memory cache of the newest WAL entries. The default is up to an eighth of
 	// Limits.MemoryBytes, and at most 128 MiB.
 	TailBytes int64
 	// SharedBatchBytes is a threshold for the mean batch size in a shared segment; the default is 12 KiB. A segment
@@ -210,10 +211,9 @@ func (c *Config) setDefaults() {
 	c.WAL.SortAfter = cmp.Or(c.WAL.SortAfter, 5*time.Minute)
 	c.WAL.MoveEvery = cmp.Or(c.WAL.MoveEvery, 100*time.Millisecond)
 	c.Limits.MemoryBytes = cmp.Or(c.Limits.MemoryBytes, debug.SetMemoryLimit(-1))
-	memory := c.memory()
-	c.WAL.TailBytes = cmp.Or(c.WAL.TailBytes, memory.tail)
-	c.Limits.RequestBytesMax = cmp.Or(c.Limits.RequestBytesMax, memory.kafka.FrameBytesMax)
-	c.Limits.ConnectionsMax = cmp.Or(c.Limits.ConnectionsMax, memory.kafka.ConnectionsMax)
+	defaults := memory.Divide(memory.Node{Limit: c.Limits.MemoryBytes})
+	c.Limits.RequestBytesMax = cmp.Or(c.Limits.RequestBytesMax, int(defaults.Request))
+	c.Limits.ConnectionsMax = cmp.Or(c.Limits.ConnectionsMax, defaults.Connections)
 	c.Limits.RetentionEvery = cmp.Or(c.Limits.RetentionEvery, 30*time.Second)
 	c.Limits.EraseWithin = cmp.Or(c.Limits.EraseWithin, 24*time.Hour)
 	c.Limits.CatchUpBytesPerSecond = cmp.Or(c.Limits.CatchUpBytesPerSecond, 256<<20)
@@ -232,8 +232,6 @@ func (c *Config) setDefaults() {
 		c.BootTime = bootTime
 	}
 }
-
-func (c *Config) memory() memoryBudgets { return divideMemory(c.Limits.MemoryBytes) }
 
 func (c *Config) validate() error {
 	if c.DataDir == "" {

@@ -20,6 +20,7 @@ import (
 	"dyno/engine/internal/leadership"
 	"dyno/engine/internal/lifecycle"
 	"dyno/engine/internal/membership"
+	"dyno/engine/internal/memory"
 	"dyno/engine/internal/metastore"
 	"dyno/engine/internal/peers"
 	"dyno/engine/internal/reclaim"
@@ -37,6 +38,7 @@ import (
 // Node is one running broker. Open starts it, and Close stops it. It is safe for concurrent use.
 type Node struct {
 	cfg      Config
+	memory   memory.Budgets
 	logger   *slog.Logger // adds the node id to each log message
 	problems *problem.Board
 

@@ -9,6 +9,7 @@ import (
 
 	"dyno/engine/internal/backend"
 	"dyno/engine/internal/datadir"
+	"dyno/engine/internal/memory"
 	"dyno/engine/kafka"
 	"dyno/engine/multiraft"
 	"dyno/internal/problem"
@@ -35,57 +36,36 @@ func memoryLimit(runtimeLimit int64, cgroupLimit func() (uint64, error)) int64 {
 	return min(runtimeLimit, int64(min(bytes, math.MaxInt64)/100*heapPercent))
 }
 
-// memoryMin is the lowest memory limit from which budgets are derived. A node cannot keep to a lower limit.
-const memoryMin = 64 << 20
-
-// memoryBudgets divides a node's memory limit among the buffers that grow with the load, and the state that clients
-// create. Most nodes have little state, so the buffers use its memory until it grows; see bufferPercent.
-type memoryBudgets struct {
-	tail      int64 // the cache of the newest entries; during startup, the cache of entry heads
-	image     int64 // the offloader's copy of one segment
-	frame     int64 // the largest WAL frame
-	keys      int64 // the keys of log compaction
-	metadata  int64 // see metadata.Image.Bytes; snapshots briefly take a few times as much
-	producers int64
-	workers   int   // the number of Raft workers
-	mailbox   int64 // for each Raft worker
-	readAhead int64 // for each Raft worker
-	peerQueue int64 // for each peer
-	kafka     kafka.Config
-
-	coordinators backend.CoordinatorMemory
+// divideMemory returns the node's memory budgets. The segment size must be final; see fitDisk.
+func (c *Config) divideMemory() memory.Budgets {
+	return memory.Divide(memory.Node{
+		Limit: c.Limits.MemoryBytes, WorkersMax: multiraft.DefaultWorkers(), SegmentBytes: c.WAL.SegmentBytes,
+		HasPeers: len(c.Peers) > 0, TailBytes: c.WAL.TailBytes, RequestBytes: int64(c.Limits.RequestBytesMax),
+	})
 }
 
-func divideMemory(limit int64) memoryBudgets {
-	share := func(divisor, most int64) int64 { return max(1, min(max(limit, memoryMin)/divisor, most)) }
-	workers := share(256<<20, int64(multiraft.DefaultWorkers()))
-	b := memoryBudgets{
-		tail: share(8, 128<<20), image: share(6, math.MaxInt64), peerQueue: share(16, 64<<20),
-		keys: share(16, math.MaxInt64), frame: max(4<<20, share(64, 12<<20)),
-		metadata: share(16, 96<<20), producers: 1 << 30,
-		workers: int(workers), mailbox: share(8*workers, 64<<20), readAhead: share(32*workers, 32<<20),
-		coordinators: backend.CoordinatorMemory{
-			Offsets: share(12, 4<<30), Members: share(24, 2<<30),
-			TransactionalIDs: share(32, 2<<30), Transactions: share(128, 512<<20),
-		},
-		kafka: kafka.Config{
-			BrokerBytesMax: share(8, 1<<30), InflightBytesMax: share(32, 64<<20), Acks0BytesMax: share(32, 16<<20),
-			FetchBrokerBytesMax: share(8, 1<<30), FetchBytesMax: int(share(64, 55<<20)),
-			FrameBytesMax: int(share(8, 100<<20)), DecodersMax: int(share(512<<20, math.MaxInt32)),
-			ConnectionsMax: int(share(256<<10, 10_000)), SlabBytes: int(max(16<<10, share(8<<10, 256<<10))),
-		},
+// kafkaLimits returns a configuration of the Kafka server that has only its limits.
+func (n *Node) kafkaLimits() kafka.Config {
+	b := &n.memory
+	return kafka.Config{
+		BrokerBytesMax: b.Requests, InflightBytesMax: b.ConnectionRequests, Acks0BytesMax: b.Acks0Requests,
+		FetchBrokerBytesMax: b.Fetches, FetchBytesMax: int(b.Fetch), FrameBytesMax: int(b.Request),
+		DecodersMax: b.Decoders, ConnectionsMax: n.connectionsMax(), SlabBytes: b.Slab, UnsentBytesMax: b.Unsent,
 	}
-	if limit < math.MaxInt64 {
-		b.producers = share(8, math.MaxInt64)
-		b.kafka.UnsentBytesMax = int(max(64<<10, share(4<<10, math.MaxInt32)))
+}
+
+func (n *Node) coordinatorMemory() backend.CoordinatorMemory {
+	b := &n.memory
+	return backend.CoordinatorMemory{
+		Offsets: b.Offsets, Members: b.Members, TransactionalIDs: b.TransactionalIDs, Transactions: b.Transactions,
 	}
-	return b
 }
 
 // sendBytes returns the sum of a worker's send windows. The windows toward a node fit into its mailboxes. They also fit
-// into the queue of its connection, unless that would slow down a single partition. The scale is 1 on a LAN.
-func (b memoryBudgets) sendBytes(scale int64) int64 {
-	return min(b.mailbox*scale/(scale+1), max(b.peerQueue/int64(b.workers), 2*scale*inflightBytes))
+// into the queue of its connection, unless that would slow down a single partition.
+func (n *Node) sendBytes() int64 {
+	b, scale := &n.memory, int64(n.cfg.Timeouts.scale())
+	return min(b.Mailbox*scale/(scale+1), max(b.PeerQueue/int64(b.Workers), 2*scale*inflightBytes))
 }
 
 const (
@@ -129,7 +109,7 @@ func (c *Config) fitDisk(given WALConfig, dir *datadir.Dir) {
 
 // workers returns the number of Raft workers. The reserved segment of a small disk allows fewer workers.
 func (n *Node) workers() int {
-	workers := n.cfg.memory().workers
+	workers := n.memory.Workers
 	if n.storage.FileBytesMax > 0 {
 		return min(workers, n.cfg.reserves().Workers())
 	}
@@ -175,8 +155,13 @@ func storedSegmentBytes(fs vfs.FS, dir string) (smallest int64) {
 func (n *Node) logSizing() {
 	c := &n.cfg
 	if c.Limits.MemoryBytes < math.MaxInt64 {
-		n.logger.Info("sized for the memory limit", "limit_bytes", c.Limits.MemoryBytes, "tail_bytes", c.WAL.TailBytes,
-			"request_bytes_max", c.Limits.RequestBytesMax, "connections_max", c.Limits.ConnectionsMax)
+		n.logger.Info("sized for the memory limit", "limit_bytes", c.Limits.MemoryBytes, "tail_bytes", n.memory.Tail,
+			"request_bytes_max", c.Limits.RequestBytesMax, "connections_max", c.Limits.ConnectionsMax,
+			"buffer_percent", n.memory.BufferPercent)
+	}
+	if n.memory.Excess > 0 {
+		n.logger.Warn("the budgets exceed the memory limit: lower wal.tail_bytes or limits.request_bytes_max",
+			"limit_bytes", c.Limits.MemoryBytes, "excess_bytes", n.memory.Excess)
 	}
 	if n.storage.FileBytesMax > 0 {
 		n.logger.Info("sized for a small disk", "budget_bytes", c.WAL.BudgetBytes, "segment_bytes", c.WAL.SegmentBytes,

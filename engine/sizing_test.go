@@ -4,18 +4,16 @@ import (
 	"errors"
 	"math"
 	"path"
-	"reflect"
-	"runtime"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"dyno/engine/internal/backend"
 	"dyno/engine/internal/datadir"
-	"dyno/engine/kafka"
-	"dyno/engine/multiraft"
+	"dyno/engine/internal/memory"
 	"dyno/wal/vfs"
 )
+
+const memoryMin = memory.LimitMin
 
 func TestMemoryLimit(t *testing.T) {
 	for _, c := range []struct {
@@ -33,43 +31,6 @@ func TestMemoryLimit(t *testing.T) {
 	} {
 		if got := memoryLimit(c.runtime, func() (uint64, error) { return c.cgroup, c.err }); got != c.want {
 			t.Errorf("%+v: got %d", c, got)
-		}
-	}
-}
-
-func TestMemoryBudgets(t *testing.T) {
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(32))
-	large := divideMemory(math.MaxInt64)
-	want := memoryBudgets{
-		tail: 128 << 20, image: large.image, keys: large.keys, frame: 12 << 20,
-		workers: multiraft.DefaultWorkers(), mailbox: 64 << 20,
-		readAhead: 32 << 20, peerQueue: 64 << 20, metadata: 96 << 20, producers: 1 << 30,
-		coordinators: backend.CoordinatorMemory{
-			Offsets: 4 << 30, Members: 2 << 30, TransactionalIDs: 2 << 30, Transactions: 512 << 20,
-		},
-		kafka: kafka.Config{
-			BrokerBytesMax: 1 << 30, InflightBytesMax: 64 << 20, Acks0BytesMax: 16 << 20, FetchBrokerBytesMax: 1 << 30,
-			FetchBytesMax: 55 << 20, FrameBytesMax: 100 << 20, DecodersMax: math.MaxInt32, ConnectionsMax: 10_000,
-			SlabBytes: 256 << 10,
-		},
-	}
-	if !reflect.DeepEqual(large, want) || large.image < 1<<30 {
-		t.Errorf("without a limit: %+v", large)
-	}
-	for limit := int64(memoryMin); limit < 1<<40; limit += limit / 3 {
-		b := divideMemory(limit)
-		c := b.coordinators // existing producers, groups, members and transactions may exceed their budgets
-		full := (b.producers+c.Offsets+c.Transactions)*5/4 + c.Members*3/2 + c.TransactionalIDs + b.metadata
-		for _, state := range []int64{0, full / 10, full / 2, full} {
-			buffers := b.tail + b.image + b.kafka.BrokerBytesMax + b.kafka.FetchBrokerBytesMax
-			sum := state + buffers*bufferPercent(limit, state)/100 + int64(b.workers)*(b.mailbox+b.readAhead) +
-				2*b.peerQueue
-			if sum > limit*85/100 {
-				t.Errorf("the budgets for a limit of %d and %d bytes of state add up to %d", limit, state, sum)
-			}
-		}
-		if percent := bufferPercent(limit, limit/40); percent != 100 {
-			t.Errorf("with a limit of %d, little state shrinks the buffers to %d %%", limit, percent)
 		}
 	}
 }

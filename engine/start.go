@@ -146,13 +146,13 @@ func openOnce(c Config) (*Node, error) {
 // requests during startup.
 func newNode(c Config, dir *datadir.Dir) *Node {
 	n := &Node{cfg: c, dir: dir, logger: c.Log.With("node", dir.Node), wake: newWakeups(),
-		replicas: hosting.NewManager()}
+		replicas: hosting.NewManager(), memory: c.divideMemory()}
 	n.life = lifecycle.NewState(n.logger)
 	n.reserve = reclaim.NewReserve(c.FS, dir.Path, c.reserves().FileBytes())
 	n.events = events.NewQueue(eventLog{n.logger, n.life, n.wake, c.Listener})
 	meta := metastore.Config{
 		Dir: dir, Now: c.Now, Log: n.logger,
-		State:    metadata.New(metadata.Config{OnChange: n.wake.metadataChanged, BytesMax: c.memory().metadata}),
+		State:    metadata.New(metadata.Config{OnChange: n.wake.metadataChanged, BytesMax: n.memory.Metadata}),
 		Static:   map[string]string{"broker.id": strconv.Itoa(int(dir.Node)), "broker.rack": c.Rack},
 		OnDamage: func(err error) { n.repairer.Report(ids.MetadataGroup, err) },
 	}
@@ -179,7 +179,7 @@ func newNode(c Config, dir *datadir.Dir) *Node {
 			},
 			ProbeInterval: c.Gossip.ProbeInterval, NewsInterval: c.Gossip.NewsInterval,
 			Image: meta.State.Image, Health: n.health, Events: n.events, Log: c.Log,
-			QueueBytesMax: c.memory().peerQueue,
+			QueueBytesMax: n.memory.PeerQueue, PoolBytesMax: n.memory.PeerQueues,
 		})
 		meta.Forwarder = n.peers.Client
 	}
@@ -247,9 +247,9 @@ func (n *Node) openLog() error {
 		SegmentBytes: n.cfg.WAL.SegmentBytes, SpareSegments: n.cfg.WAL.SpareSegments, Space: n.cfg.WAL.Space,
 		Salvage: n.peers != nil || n.cfg.WAL.Salvage, Notice: walNotices(n.events),
 		Progress:  func(done, total int64) { life.SetProgress("reading the log: %d of %d MB", done/1e6, total/1e6) },
-		HeadBytes: partition.ReplayBytes, HeadsBytesMax: n.cfg.WAL.TailBytes, // the tail cache is still empty
+		HeadBytes: partition.ReplayBytes, HeadsBytesMax: n.memory.ReplayHeads,
 		QueueBytesMax: n.cfg.reserves().InFlightBytes(),
-		WriteBytesMax: n.cfg.memory().frame, OversizeBytesMax: entryBytesMax + pieceSlackBytes,
+		WriteBytesMax: n.memory.Frame, OversizeBytesMax: entryBytesMax + pieceSlackBytes,
 	})
 	if errors.Is(err, wal.ErrCorrupt) {
 		return n.loseLog(fmt.Errorf("%w; inspect it with: dyno wal dump %s", err, dir))
@@ -314,12 +314,12 @@ func (n *Node) batchBytesMax() int64 {
 }
 
 func (n *Node) openRaft() (err error) {
-	experiment, now, memory, reserves := n.cfg.Experiment, n.cfg.Now, n.cfg.memory(), n.cfg.reserves()
+	experiment, now, reserves := n.cfg.Experiment, n.cfg.Now, n.cfg.reserves()
 	cfg := multiraft.Config{
-		Node: n.dir.Node, Log: n.raftLog(), Listener: n.events, TailBytes: n.cfg.WAL.TailBytes,
+		Node: n.dir.Node, Log: n.raftLog(), Listener: n.events, TailBytes: n.memory.Tail,
 		Tick: n.cfg.Timeouts.tick(), Poll: experiment.PollInterval(), Clock: n.cfg.BootTime,
-		Workers: n.workers(), MailboxBytesMax: memory.mailbox, ReadAheadBytesMax: memory.readAhead,
-		SendBytesMax: memory.sendBytes(int64(n.cfg.Timeouts.scale())),
+		Workers: n.workers(), MailboxBytesMax: n.memory.Mailbox, ReadAheadBytesMax: n.memory.ReadAhead,
+		SendBytesMax: n.sendBytes(),
 		SpareBytes:   n.spareBytes, HeldBytes: n.log.HeldBack, Witness: n.members.Witness(), Floor: n.members.Floor,
 		Replica: replica.Config{
 			QuietTicks: quietTicks, ProposeSeparately: experiment.Batch == variants.BatchSingle,
@@ -400,7 +400,7 @@ func (n *Node) openReplicas() (err error) {
 	cfg := hosting.Config{
 		Node: n.dir.Node, Storage: n.storage, Raft: n.raft, Variant: n.variant,
 		OnDamage: n.repairer.Report, CloseGroup: n.raft.CloseGroup,
-		Producers: partition.NewProducerBudget(n.cfg.memory().producers),
+		Producers: partition.NewProducerBudget(n.memory.Producers),
 	}
 	if n.dir.Meta().Leases {
 		cfg.VotePromise = leasePromise
@@ -468,7 +468,7 @@ func (n *Node) connectionsMax() int {
 func (n *Node) serve() (err error) {
 	n.backend = backend.New(backend.Config{
 		Dir: n.dir, WAL: n.log, Meta: n.meta, Replicas: n.replicas, Reconciler: n.reconciler, Elector: n.elector,
-		Access: n.access, Guard: n.guard, Memory: n.cfg.memory().coordinators,
+		Access: n.access, Guard: n.guard, Memory: n.coordinatorMemory(),
 	})
 	n.groups = backend.StartGroups(n.backend, n.raft, n.wake.groups, n.logger)
 	n.onClose(n.groups.Close)
@@ -476,19 +476,15 @@ func (n *Node) serve() (err error) {
 	n.transactions.Store(transactions)
 	n.onClose(transactions.Close)
 	n.onClose(n.admin.Close) // registered a second time, to close before the components that it queries
-	raft, front := n.raft, n.cfg.memory().kafka
+	raft, front := n.raft, n.kafkaLimits()
 	front.Guard, front.SessionLifetime = n.guard, n.cfg.Security.SessionLifetime
 	front.Endpoints, front.Backend, front.Groups, front.Log = n.endpoints, n.backend, n.groups, n.logger
 	front.Transactions = transactions
-	front.FrameBytesMax, front.ConnectionsMax = n.cfg.Limits.RequestBytesMax, n.connectionsMax()
-	// An explicit limit on requests may exceed the budget of a small machine. Such a request must still get its turn.
-	front.BrokerBytesMax = max(front.BrokerBytesMax, min(1<<30, int64(front.FrameBytesMax)*3/2))
 	front.NowMS = func() int64 { return raft.Clock().Now }
 	if n.front, err = kafka.Serve(front); err != nil {
 		return fmt.Errorf("start the Kafka server: %w", err)
 	}
 	n.onClose(n.front.Close)
-	n.startBufferScaling()
 	n.pages = &adminhttp.Parts{
 		Config: n.admin.Config, KafkaAddr: n.KafkaAddr(), AdminAddr: n.AdminAddr(),
 		Storage: n.storage, Raft: n.raft, Kafka: n.front, Backend: n.backend, Groups: n.groups,

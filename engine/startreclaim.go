@@ -86,7 +86,7 @@ func (n *Node) holdBackForCleaning() {
 
 // startCleaner starts the two goroutines of log compaction.
 func (n *Node) startCleaner() {
-	meta, segmentBytes, keyBytesMax := n.meta, n.cfg.WAL.SegmentBytes, n.cfg.memory().keys
+	meta, segmentBytes, keyBytesMax := n.meta, n.cfg.WAL.SegmentBytes, n.memory.Keys
 	log, budget, every := n.log, n.cfg.WAL.BudgetBytes, min(cleanInterval, n.cfg.Limits.RetentionEvery)
 	n.cleaner = reclaim.NewCleaner(reclaim.CleanerConfig{
 		Scheduler: n.disk,
@@ -94,7 +94,7 @@ func (n *Node) startCleaner() {
 		WALGrowth:  func() int64 { return max(0, budget-log.Size()) },
 		SpareBytes: n.compactionBytes,
 		Replicas:   n.replicas, Clock: n.raft, PieceBytes: int(min(pieceBytes, n.batchBytesMax()/4)), Logger: n.logger,
-		EntryBytesMax: int(n.batchBytesMax()), InflatedBytesMax: keyBytesMax,
+		EntryBytesMax: int(n.batchBytesMax()), InflatedBytesMax: n.memory.Inflated,
 		Limits: func() (int64, float64) {
 			v := meta.Configs()
 			return min(keyBytesMax, v.Broker("log.cleaner.dedupe.buffer.size").Int()),
@@ -195,7 +195,7 @@ func (n *Node) startOffloader() {
 	shares := n.cfg.WAL.SharedBatchBytes < n.cfg.WAL.SegmentBytes
 	n.offloader = reclaim.NewOffloader(reclaim.Config{
 		WAL: n.log, SegmentBytes: n.cfg.WAL.SegmentBytes, BudgetBytes: n.cfg.WAL.BudgetBytes, Replicas: n.replicas,
-		CompactMetadata: n.meta.Compact, Reserve: n.reserve, ImageBytesMax: n.cfg.memory().image,
+		CompactMetadata: n.meta.Compact, Reserve: n.reserve, ImageBytesMax: n.memory.SegmentCopy,
 
 		Shared:     n.storage.Shared,
 		MayShare:   func() bool { return shares && node.meta.Image().Level() >= metadata.LevelShared },
@@ -205,7 +205,7 @@ func (n *Node) startOffloader() {
 	n.storage.Shared.Sorting = &store.Sorting{
 		Allowed:    func() bool { return node.meta.Image().Level() >= metadata.LevelSorted },
 		LowOnSpace: lowOnSpace, After: n.cfg.WAL.SortAfter, RunBytes: n.cfg.WAL.SharedBatchBytes,
-		BufferBytes: n.offloader.ImageBytesMax,
+		BufferBytes: func() int64 { return n.memory.SegmentCopy },
 	}
 	n.offloadLoop = reclaim.StartLoop(n.offloader, reclaim.LoopConfig{
 		Node: node, Every: n.cfg.WAL.MoveEvery, Wake: n.wake.offloader, Logger: n.logger,

@@ -22,6 +22,7 @@ import (
 	"dyno/engine/internal/datadir"
 	"dyno/engine/internal/dialtarget"
 	"dyno/engine/internal/health"
+	"dyno/engine/internal/memory"
 	"dyno/engine/metadata"
 	"dyno/engine/transport"
 	grpctransport "dyno/engine/transport/grpc"
@@ -48,6 +49,8 @@ type Config struct {
 	Stock     bool // gRPC uses the standard protobuf marshalling
 	// QueueBytesMax limits the messages that are queued for one peer. If it is 0, the transport's default applies.
 	QueueBytesMax int64
+	// PoolBytesMax limits the messages that are queued for all peers together. 0 means no limit.
+	PoolBytesMax int64
 
 	// Self holds the addresses, the rack and the incarnation that gossip publishes. Start adds the node's identity.
 	Self                        gossip.Info
@@ -143,6 +146,7 @@ func (p *Peers) startTCP(l net.Listener) error {
 		KeepAlive: keepAliveIdle,
 	})
 	if err == nil {
+		memory.LimitQueues(t, p.cfg.PoolBytesMax)
 		p.Transport, p.stats = t, t.Stats
 	}
 	return err
@@ -160,6 +164,7 @@ func (p *Peers) startGRPC(l net.Listener) error {
 	t, err := grpctransport.New(cfg)
 	if err == nil {
 		t.Register(p.rpc)
+		memory.LimitQueues(t, p.cfg.PoolBytesMax)
 		p.Transport, p.stats = t, func() tcp.Stats { return tcpStats(t.Stats()) }
 	}
 	return err

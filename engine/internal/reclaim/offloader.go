@@ -78,8 +78,6 @@ type Offloader struct {
 
 	drainThrough atomic.Uint64 // the Eraser waits for the release of this segment
 
-	imageWithheld atomic.Int64 // lowers Config.ImageBytesMax
-
 	// Pinned bytes cannot be moved to partition files, because they belong to damaged replicas or are not visible to
 	// consumers yet.
 	roundPinned  int64     // bytes found in this round that cannot be offloaded
@@ -140,18 +138,10 @@ func (o *Offloader) Stats() Stats {
 	}
 }
 
-// ScaleImage sets the limit on a cached segment to a percentage of Config.ImageBytesMax. It is safe for concurrent use.
-func (o *Offloader) ScaleImage(percent int64) {
-	o.imageWithheld.Store(o.cfg.ImageBytesMax / 100 * (100 - percent))
-}
-
-// ImageBytesMax returns the present limit on the memory for a copy of a segment. It is safe for concurrent use.
-func (o *Offloader) ImageBytesMax() int64 { return o.cfg.ImageBytesMax - o.imageWithheld.Load() }
-
 // useImage makes later copy operations read WAL segment seq through an in-memory cache (wal.Image). If seq is 0, each
 // entry is read from the disk individually.
 func (o *Offloader) useImage(seq uint64) {
-	if o.cfg.ImageBytesMax > 0 && o.cfg.SegmentBytes > o.ImageBytesMax() {
+	if o.cfg.ImageBytesMax > 0 && o.cfg.SegmentBytes > o.cfg.ImageBytesMax {
 		o.image.Free()
 		o.imageUsed = time.Time{}
 		return

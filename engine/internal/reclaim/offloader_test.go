@@ -110,8 +110,7 @@ func TestLargeSegmentIsNotCached(t *testing.T) {
 	f := newFixture(t, 64<<10)
 	r := f.Host(hostingtest.Spec(0))
 	f.Fill(r, 100, 1000)
-	f.offloader.cfg.ImageBytesMax = 128 << 10
-	f.offloader.ScaleImage(25)
+	f.offloader.cfg.ImageBytesMax = 32 << 10
 	f.exceedBudget()
 	must(t, f.offloader.Round(t.Context()))
 	if f.offloader.Stats().Entries == 0 || !f.offloader.imageUsed.IsZero() {

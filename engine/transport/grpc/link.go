@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dyno/engine/ids"
+	"dyno/engine/internal/memory"
 	"dyno/engine/transport"
 )
 
@@ -31,7 +32,7 @@ type link struct {
 
 	mu    sync.Mutex
 	queue []transport.Envelope // guarded by mu
-	bytes int64                // size of the queued messages and the batch being sent; guarded by mu
+	size  memory.Queue         // counts the queued messages and the batch being sent; guarded by mu
 	down  bool                 // guarded by mu
 	ended bool                 // the writer has exited, so new messages are discarded; guarded by mu
 	open  bool                 // guarded by mu
@@ -48,7 +49,8 @@ type link struct {
 const queueKeep = 4096
 
 func newLink(t *Transport, to ids.NodeID, lane transport.Lane) *link {
-	return &link{t: t, to: to, lane: lane, wake: make(chan struct{}, 1), kick: make(chan struct{}, 1)}
+	return &link{t: t, to: to, lane: lane, wake: make(chan struct{}, 1), kick: make(chan struct{}, 1),
+		size: memory.NewQueue(t, t.cfg.QueueBytesMax)}
 }
 
 // put queues the longest prefix of batch that fits and reports the rest as dropped. It does not block and does not
@@ -60,18 +62,13 @@ func (l *link) put(batch []transport.Envelope) {
 		l.mu.Unlock()
 		return
 	}
-	n, before := 0, l.bytes
+	n, before := 0, l.size.Bytes()
 	down := l.down
-	for !down && n < len(batch) {
-		size := transport.Size(&batch[n].Message)
-		if l.bytes > 0 && l.bytes+size > l.t.cfg.QueueBytesMax {
-			break
-		}
-		l.bytes += size
+	for !down && n < len(batch) && l.size.Admit(transport.Size(&batch[n].Message)) {
 		n++
 	}
 	l.queue = append(l.queue, batch[:n]...)
-	counts.queuedBytes.Add(l.bytes - before)
+	counts.queuedBytes.Add(l.size.Bytes() - before)
 	l.mu.Unlock()
 	if n > 0 {
 		select {
@@ -105,8 +102,9 @@ func (l *link) run() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.ended = true
-	l.t.counts.lanes[l.lane].queuedBytes.Add(-l.bytes)
-	l.queue, l.bytes = nil, 0
+	l.t.counts.lanes[l.lane].queuedBytes.Add(-l.size.Bytes())
+	l.size.Release(l.size.Bytes())
+	l.queue = nil
 }
 
 // wait blocks until there is something to send, and returns false after Close. If the stream ends in the meantime, the
@@ -152,7 +150,7 @@ func (l *link) take() []transport.Envelope {
 // release subtracts bytes that were sent or dropped from the size of the queue.
 func (l *link) release(bytes int64) {
 	l.mu.Lock()
-	l.bytes -= bytes
+	l.size.Release(bytes)
 	l.mu.Unlock()
 	l.t.counts.lanes[l.lane].queuedBytes.Add(-bytes)
 }

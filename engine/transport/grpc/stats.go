@@ -100,7 +100,7 @@ func (t *Transport) Stats() Stats {
 	t.mu.RLock()
 	for key, l := range t.links {
 		l.mu.Lock()
-		s.Links = append(s.Links, LinkStats{key.node, key.lane, l.open, l.bytes})
+		s.Links = append(s.Links, LinkStats{key.node, key.lane, l.open, l.size.Bytes()})
 		l.mu.Unlock()
 	}
 	t.mu.RUnlock()

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 
 	"dyno/engine/ids"
+	"dyno/engine/internal/memory"
 	"dyno/engine/transport"
 	"dyno/engine/transport/internal/drops"
 )
@@ -19,8 +20,13 @@ import (
 // headersBytesMax bounds the size of the other side's handshake headers.
 const headersBytesMax = 16 << 10
 
+// queuePool gives the embedded pool an unexported name.
+type queuePool = memory.QueuePool
+
 // Transport implements transport.Transport over gRPC. It is safe for concurrent use.
 type Transport struct {
+	queuePool
+
 	cfg     Config
 	ctx     context.Context // cancelled by Close; the parent context of all outbound streams
 	cancel  context.CancelFunc

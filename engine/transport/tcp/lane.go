@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"dyno/engine/internal/memory"
 	"dyno/engine/transport"
 )
 
@@ -36,7 +37,8 @@ type lane struct {
 }
 
 func newLane(t *Transport, p *peer, kind transport.Lane) *lane {
-	l := &lane{t: t, peer: p, kind: kind, queue: queue{max: t.cfg.QueueBytesMax, wake: make(chan struct{}, 1)}}
+	l := &lane{t: t, peer: p, kind: kind}
+	l.size, l.wake = memory.NewQueue(t, t.cfg.QueueBytesMax), make(chan struct{}, 1)
 	l.w.retries = backoff{min: t.cfg.ReconnectMin, max: t.cfg.ReconnectMax}
 	return l
 }

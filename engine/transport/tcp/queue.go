@@ -4,6 +4,7 @@ import (
 	"sync"
 	"time"
 
+	"dyno/engine/internal/memory"
 	"dyno/engine/transport"
 )
 
@@ -19,13 +20,12 @@ type item struct {
 // While a message is queued, a writer goroutine exists. The put method tells its caller to start a writer if the
 // running flag is false, and the writer clears that flag only after it has seen an empty queue under the lock.
 type queue struct {
-	max  int64
 	wake chan struct{} // capacity 1; queue.signal sends on it; never closed
 
 	mu      sync.Mutex // guards the fields below
 	waiting []item
-	bytes   int64 // size of the waiting items, plus the items that the writer has taken but not written
-	running bool  // true while a writer goroutine is running
+	size    memory.Queue // counts the waiting items, plus the items that the writer has taken but not written
+	running bool         // true while a writer goroutine is running
 	closed  bool
 	// notBefore is the earliest time of the next connection attempt. The backoff only limits the load on the peer, so
 	// any contact from the peer can end the backoff early.
@@ -49,11 +49,10 @@ func (q *queue) put(batch []transport.Envelope) (n int, start bool) {
 	first := len(q.waiting) == 0
 	for ; n < len(batch); n++ {
 		size := transport.Size(&batch[n].Message)
-		if q.bytes > 0 && q.bytes+size > q.max {
+		if !q.size.Admit(size) {
 			break
 		}
 		q.waiting = append(q.waiting, item{batch[n], size})
-		q.bytes += size
 	}
 	start = n > 0 && !q.running
 	q.running = q.running || start
@@ -84,10 +83,7 @@ func (q *queue) take(empty []item) []item {
 func (q *queue) release(bytes int64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.bytes -= bytes
-	if q.bytes < 0 {
-		panic("BUG: released more bytes than were queued")
-	}
+	q.size.Release(bytes)
 }
 
 // pause returns how long the writer must wait before it may connect. ok is false if the writer must exit, because the
@@ -137,5 +133,5 @@ func (q *queue) close() {
 func (q *queue) stats() (messages int, bytes int64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return len(q.waiting), q.bytes
+	return len(q.waiting), q.size.Bytes()
 }

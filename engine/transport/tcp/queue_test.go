@@ -4,10 +4,13 @@ import (
 	"testing"
 	"time"
 
+	"dyno/engine/internal/memory"
 	"dyno/engine/transport"
 )
 
-func testQueue(max int64) *queue { return &queue{max: max, wake: make(chan struct{}, 1)} }
+func testQueue(max int64) *queue {
+	return &queue{size: memory.NewQueue(new(queuePool), max), wake: make(chan struct{}, 1)}
+}
 
 func TestBackoff(t *testing.T) {
 	b := backoff{min: 50, max: 1000}

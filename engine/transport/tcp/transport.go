@@ -10,13 +10,19 @@ import (
 	"sync"
 
 	"dyno/engine/ids"
+	"dyno/engine/internal/memory"
 	"dyno/engine/transport"
 	"dyno/engine/transport/internal/drops"
 )
 
+// queuePool gives the embedded pool an unexported name.
+type queuePool = memory.QueuePool
+
 // Transport implements transport.Transport over TCP. It owns its listener, all
 // connections and every goroutine of this package.
 type Transport struct {
+	queuePool
+
 	cfg     Config
 	handler transport.Handler // set by Start, before any goroutine starts
 	count   counters

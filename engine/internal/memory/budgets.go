@@ -1,0 +1,134 @@
+// Package memory divides a node's memory limit into budgets whose sum is at most the limit.
+//
+// The division happens once, when the node starts. The state that clients create gets fixed shares, because a node
+// refuses clients at these budgets. The buffers, at whose budgets clients only wait, divide the rest. No budget depends
+// on the number of peers: the queues to all peers share one QueuePool, however many nodes join later.
+//
+// An empty buffer accepts one item of any size, so the budgets do not limit the size of a record. docs/node.md lists
+// the budgets, and the memory that has no budget.
+package memory
+
+import (
+	"cmp"
+	"math"
+)
+
+const (
+	// LimitMin is the lowest limit from which budgets are derived. A node cannot keep to a lower limit.
+	LimitMin = 64 << 20
+	// bufferPercentMin keeps a node usable if the sizes that its operator has set leave too little memory.
+	bufferPercentMin = 20
+	unbounded        = math.MaxInt64
+)
+
+// Node describes a node whose memory is to be divided.
+type Node struct {
+	Limit        int64 // math.MaxInt64 if there is none
+	WorkersMax   int   // the number of Raft workers that suits the processors
+	SegmentBytes int64
+	HasPeers     bool
+	// The operator may set these sizes, which the other buffers then make room for. 0 selects the default.
+	TailBytes, RequestBytes int64
+}
+
+// Budgets is the result of Divide. The sizes are in bytes.
+type Budgets struct {
+	// The state that clients create.
+	Metadata, Producers                              int64
+	Offsets, Members, TransactionalIDs, Transactions int64
+
+	// The buffers.
+	BufferPercent int64 // the percentage of the limit from which the shares of the buffers are taken
+	Tail          int64 // the cache of the newest entries
+	Requests      int64 // all unanswered requests
+	Fetches       int64 // all unsent Fetch responses
+	Workers       int   // the number of Raft workers
+	Mailbox       int64 // for each Raft worker
+	ReadAhead     int64 // for each Raft worker
+	PeerQueues    int64 // the QueuePool
+	Frame         int64 // the largest WAL frame
+	SegmentCopy   int64 // a segment that is being copied or sorted
+	Keys          int64 // the keys of log compaction
+
+	// Limits within the budgets above.
+	Request, ConnectionRequests, Acks0Requests, Fetch, PeerQueue int64
+	// ReplayHeads is the cache of entry heads, which is used only while the other buffers are still empty.
+	ReplayHeads int64
+
+	// Limits on memory that has no budget; see kafka.Config and partition.Cleaning.
+	Connections, Decoders, Slab, Unsent int
+	Inflated                            int64
+
+	// Excess is by how much the budgets exceed the limit. Only the operator's sizes can make it positive.
+	Excess int64
+}
+
+// Divide returns the budgets with the largest buffers that fit into the limit.
+func Divide(n Node) Budgets {
+	n.Limit = max(n.Limit, LimitMin)
+	b := n.fixedBudgets()
+	for percent := int64(100); ; percent-- {
+		n.sizeBuffers(&b, percent)
+		if left := n.Limit - n.sum(&b); left >= 0 || percent == bufferPercentMin {
+			if n.HasPeers { // a large node has memory left for the full queues of more than two peers
+				b.PeerQueues = min(b.PeerQueues+max(left, 0), poolFor(n.Limit/16))
+			}
+			b.Excess = max(-left, 0)
+			return b
+		}
+	}
+}
+
+// fixedBudgets returns the budgets that do not depend on the memory that is left.
+func (n Node) fixedBudgets() Budgets {
+	share := n.shares(100)
+	b := Budgets{
+		Metadata: share(16, 96<<20), Producers: 1 << 30, Offsets: share(12, 4<<30), Members: share(24, 2<<30),
+		TransactionalIDs: share(32, 2<<30), Transactions: share(128, 512<<20),
+		Workers: int(share(256<<20, int64(n.WorkersMax))), Frame: max(4<<20, share(64, 12<<20)),
+		Request: cmp.Or(n.RequestBytes, share(8, 100<<20)), ConnectionRequests: share(32, 64<<20),
+		Fetch: share(64, 55<<20), ReplayHeads: cmp.Or(n.TailBytes, share(8, 128<<20)),
+		Connections: int(share(256<<10, 10_000)), Decoders: int(share(512<<20, math.MaxInt32)),
+		Slab: int(max(16<<10, share(8<<10, 256<<10))), Inflated: share(16, unbounded),
+	}
+	if n.Limit < unbounded {
+		b.Producers, b.Unsent = share(8, unbounded), int(max(64<<10, share(4<<10, math.MaxInt32)))
+	}
+	return b
+}
+
+// sizeBuffers gives each buffer its share of a percentage of the limit.
+func (n Node) sizeBuffers(b *Budgets, percent int64) {
+	share, workers := n.shares(percent), int64(b.Workers)
+	b.BufferPercent, b.Tail, b.Keys = percent, cmp.Or(n.TailBytes, share(8, 128<<20)), share(16, unbounded)
+	// The largest request must get its turn beside other requests.
+	b.Requests = max(share(8, 1<<30), min(1<<30, b.Request+b.Request/2*percent/100))
+	b.Acks0Requests = share(32, 16<<20)
+	// The Fetch responses shrink last, because the node disconnects slow consumers when this budget is used up.
+	b.Fetches = n.shares(min(2*percent, 100))(8, 1<<30)
+	b.Mailbox, b.ReadAhead = share(8*workers, 64<<20), share(32*workers, 32<<20)
+	if b.PeerQueue = share(16, 64<<20); n.HasPeers {
+		b.PeerQueues = poolFor(b.PeerQueue)
+	}
+	// Without room for a whole segment, the offloader reads each entry from the disk by itself.
+	if b.SegmentCopy = n.Limit / 6; b.SegmentCopy < n.SegmentBytes {
+		b.SegmentCopy = share(6, unbounded)
+	}
+}
+
+// shares returns a function that divides a percentage of the limit, up to a maximum.
+func (n Node) shares(percent int64) func(divisor, most int64) int64 {
+	bytes := n.Limit - n.Limit/100*(100-percent)
+	return func(divisor, most int64) int64 { return max(1, min(bytes/divisor, most)) }
+}
+
+// sum returns the memory that a node takes if all budgets are used up.
+func (n Node) sum(b *Budgets) int64 {
+	// Small topics, markers, and existing groups and transactions may exceed their budgets; see
+	// partition.ProducerBudget and coordinator.Priority.
+	state := b.Metadata + b.Producers + b.Producers/8*3 + b.Producers/32 + (b.Offsets+b.Transactions)*5/4 +
+		b.Members*3/2 + b.TransactionalIDs
+	// The heads of evicted entries come on top of the cache, and the fetch sessions on top of the responses.
+	return state + b.Tail*5/4 + b.Requests + b.Fetches*9/8 + int64(b.Workers)*(b.Mailbox+b.ReadAhead) + b.PeerQueues +
+		min(b.Frame, n.SegmentBytes) + min(b.SegmentCopy, n.SegmentBytes) + b.Keys
+}
