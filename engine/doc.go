@@ -1,6 +1,6 @@
 // Package engine assembles a broker. Open creates the parts of one node and connects them, and Close stops them in
 // reverse order. The package has no flags and no measuring code, and it decides only what spans its parts, such as
-// the budgets for memory, disk space and producers. These are the parts:
+// the defaults for a small disk. These are the parts:
 //
 //	internal/lifecycle    the phase of the node, and the goroutines of its loops
 //	internal/datadir      the data directory and meta.json
