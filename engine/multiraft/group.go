@@ -86,19 +86,6 @@ func (g *Group) admit(p *replica.Proposal) error {
 	return nil
 }
 
-// reserveUser classifies the group for a full disk. Only the worker may call it.
-func (g *Group) reserveUser() diskreserve.User {
-	switch {
-	case g.spec.Group == ids.MetadataGroup:
-		return diskreserve.Metadata
-	case g.spec.Essential:
-		return diskreserve.Essential
-	case g.spec.FreesSpace != nil && g.spec.FreesSpace():
-		return diskreserve.Compacting
-	}
-	return diskreserve.Ordinary
-}
-
 // ProposeAll queues a list of proposals so that the worker receives them together. They go to Raft in one message,
 // unless a size limit splits them. If a proposal is rejected, its waiter gets the error. ProposeAll is meant for
 // infrequent, large lists, and its proposals do not count towards MailboxBytesMax. The caller may reuse the slice after

@@ -130,15 +130,7 @@ func (w *worker) await() {
 
 func (w *worker) drain(in *inbox) {
 	w.counts.drains.Add(1)
-	w.out.Full = w.m.cfg.Log.Full()
-	if w.out.Full != w.m.full.Load() {
-		w.m.full.Store(w.out.Full)
-	}
-	if w.out.Full {
-		w.reserves.NoteFull(w.m.cfg.SpareBytes(), w.m.cfg.HeldBytes(), time.Now())
-	} else {
-		w.reserves.NoteRoom()
-	}
+	w.checkDisk()
 	now := w.m.cfg.NowMS()
 	if w.m.paces() {
 		w.tail.now = time.Since(w.m.epoch)
