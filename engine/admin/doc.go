@@ -10,6 +10,7 @@
 //   - Elect: a node asks a node with a replica of a partition to transfer leadership to the preferred replica.
 //   - Rebalance: a node asks the controller to plan a rebalance and, unless it is a dry run, to start the rebalance.
 //   - Sizes: the controller asks a node for the sizes of its replicas and its free disk space, as input to a plan.
+//     Nodes also learn each other's log starts and producer budgets from the response.
 //   - Report: a node asks another node for its state, in order to show the health of the cluster.
 //   - Lags: a node asks another node for the lag of the consumer groups that the other node coordinates.
 //   - Lose: a node forwards an operator's request to recover from the permanent loss of nodes. The response lists the
