@@ -286,7 +286,7 @@ func (r *rule) check(t *testing.T, tr *tree, s *source) {
 
 // emulatesLatency lists the test files with a fake broker that takes real time to answer. The delay is the input of
 // those tests, and not a wait for a result.
-var emulatesLatency = []string{"loadgen/run_test.go", labtest + "/brokers.go"}
+var emulatesLatency = []string{labtest + "/brokers.go"}
 
 // A test waits for an event instead of sleeping. Sleeping is allowed only on the virtual clock of testing/synctest.
 func TestNoSleeps(t *testing.T) {
@@ -294,7 +294,7 @@ func TestNoSleeps(t *testing.T) {
 	tr := load(t)
 	for _, s := range tr.files {
 		virtual := slices.ContainsFunc(s.file.Imports, func(i *ast.ImportSpec) bool {
-			return imported(i) == "testing/synctest"
+			return imported(i) == "testing/synctest" || imported(i) == module+"internal/simtest"
 		})
 		if !s.test || virtual || slices.Contains(emulatesLatency, s.name) {
 			continue
@@ -337,11 +337,13 @@ func TestSleepsAreFound(t *testing.T) {
 	}
 }
 
+var majorVersion = regexp.MustCompile(`^v[0-9]+$`)
+
 func importName(i *ast.ImportSpec, p string) string {
 	if i.Name != nil {
 		return i.Name.Name
 	}
-	if base := path.Base(p); !regexp.MustCompile(`^v[0-9]+$`).MatchString(base) {
+	if base := path.Base(p); !majorVersion.MatchString(base) {
 		return base
 	}
 	return path.Base(path.Dir(p))
