@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -19,25 +20,26 @@ import (
 
 	"dyno/bench"
 	"dyno/internal/faultproxy"
+	"dyno/internal/simtest"
 	"dyno/loadgen"
 )
 
 // These tests inject known faults between the generator and a cluster, and compare each result with the truth.
 
 // loadKinds holds the kinds of load that each fault is crossed with. Every record has its own key, almost always.
-var loadKinds = map[string]func(*testing.T, *loadgen.Config){
-	"plain":         func(*testing.T, *loadgen.Config) {},
-	"live":          func(_ *testing.T, c *loadgen.Config) { c.VerifyLive = true },
-	"group":         func(_ *testing.T, c *loadgen.Config) { c.Groups = 1 },
-	"transactional": func(_ *testing.T, c *loadgen.Config) { c.Transactions, c.CommitEvery = true, time.Minute },
-	"compacted": func(_ *testing.T, c *loadgen.Config) {
+var loadKinds = map[string]func(testing.TB, *loadgen.Config){
+	"plain":         func(testing.TB, *loadgen.Config) {},
+	"live":          func(_ testing.TB, c *loadgen.Config) { c.VerifyLive = true },
+	"group":         func(_ testing.TB, c *loadgen.Config) { c.Groups = 1 },
+	"transactional": func(_ testing.TB, c *loadgen.Config) { c.Transactions, c.CommitEvery = true, time.Minute },
+	"compacted": func(_ testing.TB, c *loadgen.Config) {
 		c.TopicConfigs = map[string]string{"cleanup.policy": "compact"}
 	},
-	"agents": func(t *testing.T, c *loadgen.Config) { startAgents(t, c, 2) },
+	"agents": func(t testing.TB, c *loadgen.Config) { startAgents(t, c, 2) },
 }
 
 // runFaulty runs a load of 600 records on three brokers, each of which leads one partition.
-func runFaulty(t *testing.T, fault faultproxy.Fault, changes ...func(*testing.T, *loadgen.Config)) *loadgen.Result {
+func runFaulty(t *simtest.T, fault faultproxy.Fault, changes ...func(testing.TB, *loadgen.Config)) *loadgen.Result {
 	c := faultyCluster(t, fault, kfake.NumBrokers(3), kfake.SeedTopics(3, "plain"))
 	cfg := loadOf(c, 600)
 	cfg.Topic, cfg.Events, cfg.Linger, cfg.DrainTimeout = "plain", true, 20*time.Millisecond, 20*time.Second
@@ -62,7 +64,7 @@ func runFaulty(t *testing.T, fault faultproxy.Fault, changes ...func(*testing.T,
 }
 
 // shown returns the result as the terminal, the JSON object and the report show it.
-func shown(t *testing.T, r *loadgen.Result) (text, object, page string) {
+func shown(t testing.TB, r *loadgen.Result) (text, object, page string) {
 	var terminal bytes.Buffer
 	dir := t.TempDir()
 	raw, err := r.JSON()
@@ -122,11 +124,10 @@ func TestCalibrationOfRecords(t *testing.T) {
 	t.Parallel()
 	for kind, change := range loadKinds {
 		for name, fault := range recordFaults {
-			t.Run(kind+"/"+name, func(t *testing.T) {
-				t.Parallel()
-				want, changes := fault.want, []func(*testing.T, *loadgen.Config){change}
+			simtest.Parallel(t, kind+"/"+name, func(t *simtest.T) {
+				want, changes := fault.want, []func(testing.TB, *loadgen.Config){change}
 				if kind == "group" && name == "crc" { // the group cannot pass the batch, so the run waits
-					changes = append(changes, func(_ *testing.T, c *loadgen.Config) {
+					changes = append(changes, func(_ testing.TB, c *loadgen.Config) {
 						c.DrainTimeout = 3 * time.Second
 					})
 				}
@@ -160,8 +161,7 @@ func TestCalibrationOfRecords(t *testing.T) {
 func TestCalibrationOfAborts(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []string{"plain", "live", "group", "compacted", "agents"} {
-		t.Run(kind, func(t *testing.T) {
-			t.Parallel()
+		simtest.Parallel(t, kind, func(t *simtest.T) {
 			r := runFaulty(t, func(_ int32, response kmsg.Response) time.Duration {
 				if fetch, ok := response.(*kmsg.FetchResponse); ok {
 					for _, topic := range fetch.Topics {
@@ -171,7 +171,7 @@ func TestCalibrationOfAborts(t *testing.T) {
 					}
 				}
 				return 0
-			}, loadKinds[kind], func(_ *testing.T, c *loadgen.Config) { c.Transactions, c.AbortShare = true, 1 })
+			}, loadKinds[kind], func(_ testing.TB, c *loadgen.Config) { c.Transactions, c.AbortShare = true, 1 })
 			v := r.Detail.Verification
 			if v.Aborted != 600 || !strings.Contains(r.Violation(), "600 aborted but visible") {
 				t.Errorf("found %+v; violation %q", v, r.Violation())
@@ -198,8 +198,7 @@ func awaitOffset(response kmsg.Response) (delay time.Duration) {
 func TestCalibrationOfCommittedOffsets(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []string{"plain", "live", "transactional", "compacted", "agents"} {
-		t.Run(kind, func(t *testing.T) {
-			t.Parallel()
+		simtest.Parallel(t, kind, func(t *simtest.T) {
 			r := runFaulty(t, func(_ int32, response kmsg.Response) time.Duration {
 				fetched, _ := response.(*kmsg.OffsetFetchResponse)
 				if fetched == nil {
@@ -211,7 +210,7 @@ func TestCalibrationOfCommittedOffsets(t *testing.T) {
 					}
 				}
 				return 0
-			}, loadKinds[kind], func(_ *testing.T, c *loadgen.Config) { c.Groups = 1 })
+			}, loadKinds[kind], func(_ testing.TB, c *loadgen.Config) { c.Groups = 1 })
 			text, object, page := shown(t, r)
 			const want = "the consumers missed 30 records"
 			if !strings.Contains(text, want) || !strings.Contains(page, want) ||
@@ -260,8 +259,7 @@ func TestCalibrationOfBrokers(t *testing.T) {
 	for kind, change := range loadKinds {
 		for name, fault := range timingFaults {
 			for _, faulty := range [][]int32{{1}, {0, 1, 2}} {
-				t.Run(fmt.Sprintf("%s/%s/%d", kind, name, len(faulty)), func(t *testing.T) {
-					t.Parallel()
+				simtest.Parallel(t, fmt.Sprintf("%s/%s/%d", kind, name, len(faulty)), func(t *simtest.T) {
 					var responses [3]int
 					r := runFaulty(t, func(broker int32, response kmsg.Response) time.Duration {
 						if produced, ok := response.(*kmsg.ProduceResponse); ok && slices.Contains(faulty, broker) {
@@ -300,7 +298,7 @@ func BenchmarkCalibration(b *testing.B) {
 			for b.Loop() {
 				var first time.Time
 				var longest atomic.Int64
-				proxy := faultproxy.Timed(b, func(_ int32, response kmsg.Response) time.Duration {
+				proxy := faultproxy.Timed(b, net.Listen, func(_ int32, response kmsg.Response) time.Duration {
 					if response.Key() != int16(kmsg.Produce) {
 						return 0
 					} else if first.IsZero() {
@@ -315,7 +313,9 @@ func BenchmarkCalibration(b *testing.B) {
 						longest.Store(max(longest.Load(), int64(took)))
 					}
 				})
-				cfg := timedLoad(faultyCluster(b, noFault, kfake.NumBrokers(3), proxy))
+				cluster := kfake.MustCluster(kfake.NumBrokers(3), kfake.SeedTopics(4, "t"), proxy)
+				b.Cleanup(cluster.Close)
+				cfg := timedLoad(cluster)
 				cfg.Rate, cfg.Duration, cfg.Warmup, cfg.Events = rate, window, warmup, true
 				q := runClean(b, cfg).Response
 				// The records that are due during a stall wait for its end, so their times are evenly spread.

@@ -13,6 +13,7 @@ import (
 	"go.uber.org/goleak"
 
 	"dyno/internal/faultproxy"
+	"dyno/internal/simtest"
 	"dyno/loadgen"
 )
 
@@ -21,9 +22,9 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 func noFault(int32, kmsg.Response) time.Duration { return 0 }
 
 // faultyCluster starts a fake cluster with the topic t.
-func faultyCluster(t testing.TB, fault faultproxy.Fault, opts ...kfake.Opt) *kfake.Cluster {
+func faultyCluster(t *simtest.T, fault faultproxy.Fault, opts ...kfake.Opt) *kfake.Cluster {
 	t.Helper()
-	base := []kfake.Opt{kfake.NumBrokers(1), kfake.SeedTopics(4, "t"), faultproxy.Option(t, fault)}
+	base := []kfake.Opt{kfake.NumBrokers(1), kfake.SeedTopics(4, "t"), faultproxy.Option(t, t.ListenSlowly, fault)}
 	c, err := kfake.NewCluster(append(base, opts...)...)
 	if err != nil {
 		t.Fatal(err)
@@ -60,7 +61,7 @@ func runClean(t testing.TB, cfg loadgen.Config) *loadgen.Result {
 	return r
 }
 
-func startAgents(t *testing.T, cfg *loadgen.Config, n int) {
+func startAgents(t testing.TB, cfg *loadgen.Config, n int) {
 	var wg sync.WaitGroup
 	t.Cleanup(wg.Wait)
 	for i := range n {
@@ -74,15 +75,4 @@ func hasEvent(r *loadgen.Result, kind string, broker int32) bool {
 	return slices.ContainsFunc(r.Detail.Events, func(e loadgen.Event) bool {
 		return string(e.Kind) == kind && e.Broker == broker
 	})
-}
-
-// refusing returns an address that refuses connections until the test ends. Its port is the client's end of an open
-// connection, so no server can take the port.
-func refusing(t *testing.T) string {
-	conn, err := new(net.Dialer).DialContext(t.Context(), "tcp", faultyCluster(t, noFault).ListenAddrs()[0])
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = conn.Close() })
-	return conn.LocalAddr().String()
 }

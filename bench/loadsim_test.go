@@ -21,6 +21,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"dyno/internal/dialer"
+	"dyno/internal/memnet"
 	"dyno/internal/sleep"
 )
 
@@ -50,7 +51,7 @@ type sighting struct{ intended, acked time.Duration }
 // ledger of the produce traffic that shares nothing with the load generator.
 type simCluster struct {
 	*kfake.Cluster
-	network kfake.VirtualNetwork
+	network memnet.Network
 	latency time.Duration // of every produce response
 	begun   time.Time
 	relays  sync.WaitGroup
@@ -66,7 +67,7 @@ type simCluster struct {
 func newSimCluster(t *testing.T, partitions int32, latency time.Duration) *simCluster {
 	c := &simCluster{latency: latency, begun: time.Now(), ledger: map[recordID]*sighting{}, codes: map[int16]int64{},
 		ended: make(chan struct{}), conns: map[net.Conn]string{}}
-	c.Cluster = kfake.MustCluster(kfake.ListenFn(c.network.Listen), kfake.Ports(9092, 9093),
+	c.Cluster = kfake.MustCluster(kfake.ListenFn(c.network.ListenOn), kfake.Ports(9092, 9093),
 		kfake.SeedTopics(partitions, "t"))
 	t.Cleanup(func() {
 		c.set(down)

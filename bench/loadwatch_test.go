@@ -17,12 +17,13 @@ import (
 
 	"dyno/bench"
 	"dyno/bench/gate"
+	"dyno/internal/simtest"
 	"dyno/loadgen"
 )
 
 func scrape(ctx context.Context, url string) string {
 	request, _ := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
-	response, err := http.DefaultClient.Do(request)
+	response, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(request)
 	if err != nil {
 		return err.Error()
 	}
@@ -43,6 +44,11 @@ func TestCanary(t *testing.T) {
 	if _, err := loadgen.ServeMetrics(address); !errors.Is(err, loadgen.ErrUsage) {
 		t.Errorf("a port in use gives the error %v", err)
 	}
+	simtest.Run(t, func(t *simtest.T) { checkCanary(t, metrics) })
+}
+
+// checkCanary scrapes a real server outside the bubble. The simulated clock stands still during each scrape.
+func checkCanary(t *simtest.T, metrics *loadgen.Metrics) {
 	cfg := loadOf(faultyCluster(t, once(recordFaults["lost"].change)), 0)
 	cfg.Rate, cfg.Linger, cfg.UntilStopped, cfg.VerifyLive, cfg.Events = 500, 50*time.Millisecond, true, true, true
 	ctx, stop := context.WithTimeout(t.Context(), time.Minute)
@@ -75,8 +81,7 @@ func TestStopAfterMissedLimit(t *testing.T) {
 		limit string
 		delay time.Duration
 	}{"slow": {"p95=20ms", 50 * time.Millisecond}, "silent": {"p99=20ms", time.Hour}, "rate": {"rate=0.9", time.Hour}} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		simtest.Parallel(t, name, func(t *simtest.T) {
 			responses := 0
 			cfg := timedLoad(faultyCluster(t, func(_ int32, response kmsg.Response) time.Duration {
 				if response.Key() != int16(kmsg.Produce) {
@@ -105,43 +110,48 @@ func TestStopAfterMissedLimit(t *testing.T) {
 // A slow load reaches every partition, and names the broker that leads none and the address that is down.
 func TestSlowLoadReachesAllPartitions(t *testing.T) {
 	t.Parallel()
-	c := faultyCluster(t, noFault, kfake.NumBrokers(3), kfake.SeedTopics(12, "wide"))
-	for partition := range int32(12) {
-		if err := c.MoveTopicPartition("wide", partition, partition%2); err != nil {
-			t.Fatal(err)
+	simtest.Run(t, func(t *simtest.T) {
+		c := faultyCluster(t, noFault, kfake.NumBrokers(3), kfake.SeedTopics(12, "wide"))
+		for partition := range int32(12) {
+			if err := c.MoveTopicPartition("wide", partition, partition%2); err != nil {
+				t.Fatal(err)
+			}
 		}
-	}
-	cfg, down := loadOf(c, 60), refusing(t)
-	cfg.Topic, cfg.Rate, cfg.Events, cfg.Brokers = "wide", 200, true, append(cfg.Brokers, down)
-	r := runClean(t, cfg)
-	text, _, page := shown(t, r)
-	wants := []string{"got no load, because it leads no partition", down + " was unreachable at the start"}
-	for _, want := range wants {
-		if r.Detail.Breakdown.IdlePartitions != 0 || !strings.Contains(text, want) || !strings.Contains(page, want) {
-			t.Errorf("want %q, and no idle partition:\n%s", want, text)
+		cfg, down := loadOf(c, 60), t.FreeAddr()
+		cfg.Topic, cfg.Rate, cfg.Events, cfg.Brokers = "wide", 200, true, append(cfg.Brokers, down)
+		r := runClean(t, cfg)
+		text, _, page := shown(t, r)
+		wants := []string{"got no load, because it leads no partition", down + " was unreachable at the start"}
+		for _, want := range wants {
+			if r.Detail.Breakdown.IdlePartitions != 0 || !strings.Contains(text, want) ||
+				!strings.Contains(page, want) {
+				t.Errorf("want %q, and no idle partition:\n%s", want, text)
+			}
 		}
-	}
+	})
 }
 
 // The reports of an interrupted run judge what it has measured.
 func TestInterruptedRunIsJudged(t *testing.T) {
 	t.Parallel()
-	ctx, interrupt := context.WithCancel(t.Context())
-	defer interrupt()
-	cfg := timedLoad(faultyCluster(t, noFault))
-	cfg.Rate, cfg.Duration, cfg.Acked = 100, time.Hour, func(int32, time.Duration) { interrupt() }
-	r, err := loadgen.Run(ctx, cfg)
-	if r == nil {
-		t.Fatal(err)
-	}
-	limit, _ := bench.ParseLoadLimit("errors=0", &cfg)
-	dir := t.TempDir()
-	if err := bench.WriteLoad(dir, r, bench.JudgeLoad(r, []bench.LoadLimit{limit}, err)); err != nil {
-		t.Fatal(err)
-	}
-	raw, _ := os.ReadFile(filepath.Join(dir, "summary.md"))
-	text := string(raw)
-	if strings.Contains(text, string(gate.Unmeasurable)) || !strings.Contains(text, "interrupted") {
-		t.Error(text)
-	}
+	simtest.Run(t, func(t *simtest.T) {
+		ctx, interrupt := context.WithCancel(t.Context())
+		defer interrupt()
+		cfg := timedLoad(faultyCluster(t, noFault))
+		cfg.Rate, cfg.Duration, cfg.Acked = 100, time.Hour, func(int32, time.Duration) { interrupt() }
+		r, err := loadgen.Run(ctx, cfg)
+		if r == nil {
+			t.Fatal(err)
+		}
+		limit, _ := bench.ParseLoadLimit("errors=0", &cfg)
+		dir := t.TempDir()
+		if err := bench.WriteLoad(dir, r, bench.JudgeLoad(r, []bench.LoadLimit{limit}, err)); err != nil {
+			t.Fatal(err)
+		}
+		raw, _ := os.ReadFile(filepath.Join(dir, "summary.md"))
+		text := string(raw)
+		if strings.Contains(text, string(gate.Unmeasurable)) || !strings.Contains(text, "interrupted") {
+			t.Error(text)
+		}
+	})
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"dyno/internal/simtest"
 	"dyno/loadgen"
 	"dyno/loadgen/internal/loadtest"
 )
@@ -27,7 +28,7 @@ type agents struct {
 	wg   sync.WaitGroup
 }
 
-func startAgents(t *testing.T, cfg *loadgen.Config, n int) *agents {
+func startAgents(t testing.TB, cfg *loadgen.Config, n int) *agents {
 	a := &agents{errs: make([]error, n)}
 	cfg.Agents = nil
 	for i := range n {
@@ -51,8 +52,7 @@ func TestAgentsGiveOneResult(t *testing.T) {
 			c.Workload.Samples = &loadgen.Samples{Values: [][]byte{[]byte("own")}}
 		},
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		simtest.Parallel(t, name, func(t *simtest.T) {
 			cfg := loadtest.Records(loadtest.Cluster(t), 1000)
 			change(&cfg)
 			a := startAgents(t, &cfg, 3)
@@ -83,67 +83,78 @@ func TestAgentsGiveOneResult(t *testing.T) {
 // The agent that verifies a partition notices the loss of records that other agents wrote.
 func TestAgentsFindLostRecords(t *testing.T) {
 	t.Parallel()
-	c := loadtest.Cluster(t)
-	loadtest.Ends(c, func(int32) int64 { return 0 })
-	cfg := loadtest.Records(c, 900)
-	cfg.Spread = 1
-	startAgents(t, &cfg, 3)
-	if r := loadtest.Run(t, cfg); *r.Lost != 900 {
-		t.Errorf("%d records lost, want 900", *r.Lost)
-	}
+	simtest.Run(t, func(t *simtest.T) {
+		c := loadtest.Cluster(t)
+		loadtest.Ends(c, func(int32) int64 { return 0 })
+		cfg := loadtest.Records(c, 900)
+		cfg.Spread = 1
+		startAgents(t, &cfg, 3)
+		if r := loadtest.Run(t, cfg); *r.Lost != 900 {
+			t.Errorf("%d records lost, want 900", *r.Lost)
+		}
+	})
 }
 
 // If an agent dies, the run fails and names it. The other agents stop, the measurements stay, and the topic is deleted.
 func TestKilledAgent(t *testing.T) {
 	t.Parallel()
-	c := loadtest.Cluster(t)
-	cfg := loadtest.Config(c)
-	cfg.Topic, cfg.Create, cfg.Delete, cfg.Rate, cfg.Duration, cfg.Consumers = "made", true, true, 300, time.Hour, 2
-	a := startAgents(t, &cfg, 3)
-	cfg.Progress = func(p loadgen.Progress) {
-		if p.Acked > 0 {
-			a.kill[1]()
+	simtest.Run(t, func(t *simtest.T) {
+		c := loadtest.Cluster(t)
+		cfg := loadtest.Config(c)
+		cfg.Topic, cfg.Create, cfg.Delete, cfg.Rate, cfg.Duration, cfg.Consumers = "made", true, true, 300, time.Hour, 2
+		a := startAgents(t, &cfg, 3)
+		cfg.Progress = func(p loadgen.Progress) {
+			if p.Acked > 0 {
+				a.kill[1]()
+			}
 		}
-	}
-	r, err := loadgen.Run(t.Context(), cfg)
-	a.wg.Wait()
-	if !errors.Is(err, loadgen.ErrAgent) || !strings.Contains(err.Error(), "a1") || r == nil {
-		t.Fatalf("%v, %v", r, err)
-	}
-	if f := r.Detail.Fleet.Agents; r.Acked == 0 || r.Lost != nil || r.Detail.Failure == "" || r.Detail.Interrupted ||
-		f[1].Failure == "" || f[0].Failure != "" || a.errs[0] != nil || c.TopicInfo("made") != nil {
-		t.Errorf("%+v, %+v, %v", r.Detail, f, a.errs)
-	}
+		r, err := loadgen.Run(t.Context(), cfg)
+		a.wg.Wait()
+		if !errors.Is(err, loadgen.ErrAgent) || !strings.Contains(err.Error(), "a1") || r == nil {
+			t.Fatalf("%v, %v", r, err)
+		}
+		if f := r.Detail.Fleet.Agents; r.Acked == 0 || r.Lost != nil || r.Detail.Failure == "" ||
+			r.Detail.Interrupted ||
+			f[1].Failure == "" || f[0].Failure != "" || a.errs[0] != nil || c.TopicInfo("made") != nil {
+			t.Errorf("%+v, %+v, %v", r.Detail, f, a.errs)
+		}
+	})
 }
 
 func TestAgentLostBeforeTheStart(t *testing.T) {
 	t.Parallel()
-	c := loadtest.Cluster(t)
-	cfg := loadtest.Config(c)
-	cfg.Topic, cfg.Create, cfg.Delete = "made", true, true
-	a := startAgents(t, &cfg, 2)
-	loadtest.Watch(c, kmsg.InitProducerID, func(kmsg.Request) { a.kill[0]() })
-	if _, err := loadgen.Run(t.Context(), cfg); !errors.Is(err, loadgen.ErrAgent) || c.TopicInfo("made") != nil {
-		t.Errorf("%v, topic %v", err, c.TopicInfo("made"))
-	}
+	simtest.Run(t, func(t *simtest.T) {
+		c := loadtest.Cluster(t)
+		cfg := loadtest.Config(c)
+		cfg.Topic, cfg.Create, cfg.Delete = "made", true, true
+		a := startAgents(t, &cfg, 2)
+		loadtest.Watch(c, kmsg.InitProducerID, func(kmsg.Request) { a.kill[0]() })
+		if _, err := loadgen.Run(t.Context(), cfg); !errors.Is(err, loadgen.ErrAgent) || c.TopicInfo("made") != nil {
+			t.Errorf("%v, topic %v", err, c.TopicInfo("made"))
+		}
+	})
 }
 
 func TestInterruptedAgentsAreVerified(t *testing.T) {
 	t.Parallel()
-	cfg := loadtest.Config(loadtest.Cluster(t))
-	cfg.Rate = 300
-	startAgents(t, &cfg, 2)
-	loadtest.CheckClean(t, runUntil(t, cfg, func(p loadgen.Progress) bool { return p.Acked > 0 }))
+	simtest.Run(t, func(t *simtest.T) {
+		cfg := loadtest.Config(loadtest.Cluster(t))
+		cfg.Rate = 300
+		startAgents(t, &cfg, 2)
+		loadtest.CheckClean(t, runUntil(t, cfg, func(p loadgen.Progress) bool { return p.Acked > 0 }))
+	})
 }
 
 // The agents log in with the coordinator's password.
 func TestAgentsGetTheSecrets(t *testing.T) {
 	t.Parallel()
-	cfg := loadtest.Records(loadtest.Cluster(t, kfake.EnableSASL(), kfake.Superuser("PLAIN", "ann", "s3cret")), 20)
-	cfg.SASL = loadgen.SASLConfig{Mechanism: "PLAIN", User: "ann", PassFile: filepath.Join(t.TempDir(), "pass")}
-	if err := os.WriteFile(cfg.SASL.PassFile, []byte("s3cret"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	startAgents(t, &cfg, 2)
-	loadtest.RunClean(t, cfg)
+	simtest.Run(t, func(t *simtest.T) {
+		cfg := loadtest.Records(loadtest.Cluster(t, kfake.EnableSASL(), kfake.Superuser("PLAIN", "ann", "s3cret")), 20)
+		cfg.SASL = loadgen.SASLConfig{Mechanism: "PLAIN", User: "ann", PassFile: filepath.Join(t.TempDir(), "pass")}
+		if err := os.WriteFile(cfg.SASL.PassFile, []byte("s3cret"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		startAgents(t, &cfg, 2)
+		loadtest.RunClean(t, cfg)
+	})
 }

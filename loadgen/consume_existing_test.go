@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"dyno/internal/simtest"
 	"dyno/loadgen"
 	"dyno/loadgen/internal/loadtest"
 )
@@ -26,7 +27,7 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // tamper rewrites the records of one batch, as a faulty broker might store them. It corrects the lengths, counts and
 // batch checksum, so only the content reveals the change.
-func tamper(t *testing.T, raw []byte, edit func([]kmsg.Record) []kmsg.Record) []byte {
+func tamper(t testing.TB, raw []byte, edit func([]kmsg.Record) []kmsg.Record) []byte {
 	t.Helper()
 	var b kmsg.RecordBatch
 	if err := b.ReadFrom(raw); err != nil {
@@ -61,7 +62,7 @@ func tamper(t *testing.T, raw []byte, edit func([]kmsg.Record) []kmsg.Record) []
 
 // tamperOnce changes one batch of at least three records after the first few requests, and fails the test if there is
 // no such batch. It clears the producer id of all other batches, to bypass the fake's sequence checks.
-func tamperOnce(t *testing.T, c *kfake.Cluster, edit func([]kmsg.Record) []kmsg.Record) {
+func tamperOnce(t testing.TB, c *kfake.Cluster, edit func([]kmsg.Record) []kmsg.Record) {
 	var done atomic.Bool
 	t.Cleanup(func() {
 		if !done.Load() {
@@ -91,7 +92,7 @@ func mislabel(c *kfake.Cluster) {
 		requests++
 		if requests == 5 {
 			raw := req.(*kmsg.ProduceRequest).Topics[0].Partitions[0].Records
-			raw[22] |= 4 // zstd
+			raw[22] |= 1 // gzip
 			binary.BigEndian.PutUint32(raw[17:], crc32.Checksum(raw[21:], castagnoli))
 		}
 	})
@@ -161,8 +162,7 @@ func TestInjectedFaultsAreCaught(t *testing.T) {
 		}, [4]int64{1, 0, 0, 1}, loadgen.AcksLeader, true},
 	} {
 		for _, live := range []bool{false, true} {
-			t.Run(fmt.Sprintf("%s/live=%t", f.name, live), func(t *testing.T) {
-				t.Parallel()
+			simtest.Parallel(t, fmt.Sprintf("%s/live=%t", f.name, live), func(t *simtest.T) {
 				c := loadtest.Cluster(t)
 				cfg := loadtest.Records(c, 10_000)
 				cfg.Acks, cfg.VerifyLive = f.acks, live
@@ -187,52 +187,58 @@ func TestInjectedFaultsAreCaught(t *testing.T) {
 // otherwise.
 func TestDamagedMagic(t *testing.T) {
 	t.Parallel()
-	for _, made := range []bool{true, false} {
-		c := loadtest.Cluster(t)
-		cfg := loadtest.Records(c, 10_000)
-		if made {
-			cfg.Topic, cfg.Create, cfg.Partitions = "made", true, 4
+	simtest.Run(t, func(t *simtest.T) {
+		for _, made := range []bool{true, false} {
+			c := loadtest.Cluster(t)
+			cfg := loadtest.Records(c, 10_000)
+			if made {
+				cfg.Topic, cfg.Create, cfg.Partitions = "made", true, 4
+			}
+			tamperOnce(t, c, func(r []kmsg.Record) []kmsg.Record { r[1].Value[0] ^= 1; return r })
+			r := loadtest.Run(t, cfg)
+			if v := r.Detail.Verification; v.Lost != 1 || (v.Corrupted == 1) != made || (v.Foreign == 1) == made ||
+				r.Violation() == "" {
+				t.Errorf("made %v: %+v", made, v)
+			}
 		}
-		tamperOnce(t, c, func(r []kmsg.Record) []kmsg.Record { r[1].Value[0] ^= 1; return r })
-		r := loadtest.Run(t, cfg)
-		if v := r.Detail.Verification; v.Lost != 1 || (v.Corrupted == 1) != made || (v.Foreign == 1) == made ||
-			r.Violation() == "" {
-			t.Errorf("made %v: %+v", made, v)
-		}
-	}
+	})
 }
 
 // TestUndecodableBatch: reading a partition stops at an undecodable batch, and the run returns a result with a
 // violation.
 func TestUndecodableBatch(t *testing.T) {
 	t.Parallel()
-	for _, live := range []bool{false, true} {
-		c := loadtest.Cluster(t)
-		mislabel(c)
-		cfg := loadtest.Records(c, 10_000)
-		cfg.VerifyLive = live
-		r := loadtest.Run(t, cfg)
-		if v := r.Detail.Verification; v.Undecodable != 1 || v.Corrupted != 1 || v.Lost == 0 ||
-			v.Read+v.Lost != r.Acked || r.Violation() == "" {
-			t.Fatalf("live %t, %d acked: %+v", live, r.Acked, v)
+	simtest.Run(t, func(t *simtest.T) {
+		for _, live := range []bool{false, true} {
+			c := loadtest.Cluster(t)
+			mislabel(c)
+			cfg := loadtest.Records(c, 10_000)
+			cfg.VerifyLive = live
+			r := loadtest.Run(t, cfg)
+			if v := r.Detail.Verification; v.Undecodable != 1 || v.Corrupted != 1 || v.Lost == 0 ||
+				v.Read+v.Lost != r.Acked || r.Violation() == "" {
+				t.Fatalf("live %t, %d acked: %+v", live, r.Acked, v)
+			}
 		}
-	}
+	})
 }
 
 // TestRetriesAtAcks1AreCounted: the client retries a request that was stored but failed with REQUEST_TIMED_OUT. Without
 // idempotence this creates duplicates, which are counted but are not a violation. With idempotence there are none.
 func TestRetriesAtAcks1AreCounted(t *testing.T) {
 	t.Parallel()
-	for _, acks := range []loadgen.Acks{loadgen.AcksAll, loadgen.AcksLeader} {
-		c := loadtest.Cluster(t)
-		c.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.Produce}, Err: kerr.RequestTimedOut, Count: 2})
-		cfg := loadtest.Records(c, 5_000)
-		cfg.Acks = acks
-		r := loadtest.Run(t, cfg)
-		if dup := *r.Duplicated > 0; dup != (acks == loadgen.AcksLeader) || r.Violation() != "" || *r.Lost != 0 {
-			t.Errorf("acks %v: %d duplicated, %d lost, violation %q", acks, *r.Duplicated, *r.Lost, r.Violation())
+	simtest.Run(t, func(t *simtest.T) {
+		for _, acks := range []loadgen.Acks{loadgen.AcksAll, loadgen.AcksLeader} {
+			c := loadtest.Cluster(t)
+			c.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.Produce}, Err: kerr.RequestTimedOut, Count: 2})
+			cfg := loadtest.Records(c, 5_000)
+			cfg.Acks = acks
+			r := loadtest.Run(t, cfg)
+			if dup := *r.Duplicated > 0; dup != (acks == loadgen.AcksLeader) || r.Violation() != "" || *r.Lost != 0 {
+				t.Errorf("acks %v: %d duplicated, %d lost, violation %q", acks, *r.Duplicated, *r.Lost, r.Violation())
+			}
 		}
-	}
+	})
 }
 
 // TestUnknownFate: a broker that stops responding after one or two requests leaves records with an unknown fate. Their
@@ -240,8 +246,7 @@ func TestRetriesAtAcks1AreCounted(t *testing.T) {
 // test does not depend on the machine's speed.
 func TestUnknownFate(t *testing.T) {
 	t.Parallel()
-	check := func(t *testing.T, answered int) {
-		t.Parallel()
+	check := func(t *simtest.T, answered int) {
 		ctx, silent := context.WithTimeout(t.Context(), time.Minute)
 		c, n := loadtest.Cluster(t), 0
 		loadtest.On(c, kmsg.Produce, func(kmsg.Request) (kmsg.Response, error, bool) {
@@ -252,7 +257,6 @@ func TestUnknownFate(t *testing.T) {
 			return nil, nil, n > answered // never respond
 		})
 		cfg := loadtest.Config(c)
-		// The drain timeout also limits reading the records back, which is slow on a busy machine.
 		cfg.Producers, cfg.Duration, cfg.DrainTimeout = 1, time.Minute, 6*time.Second
 		r, err := loadgen.Run(ctx, cfg)
 		if !errors.Is(err, loadgen.ErrInterrupted) {
@@ -263,85 +267,78 @@ func TestUnknownFate(t *testing.T) {
 			t.Fatalf("%d answered: %+v, violation %q", answered, r.Report, r.Violation())
 		}
 	}
-	t.Run("one answer", func(t *testing.T) { check(t, 1) })
-	t.Run("two answers", func(t *testing.T) { check(t, 2) })
+	simtest.Parallel(t, "one answer", func(t *simtest.T) { check(t, 1) })
+	simtest.Parallel(t, "two answers", func(t *simtest.T) { check(t, 2) })
 }
 
 // TestRead checks that each record is read once, with one or several consumers and with foreign records in the topic.
 func TestRead(t *testing.T) {
 	t.Parallel()
-	cfg := loadtest.Records(loadtest.Cluster(t), 3_000)
-	loadtest.RunClean(t, cfg)
-	for _, cfg.Consumers = range []int{0, 2, 100} {
-		r, err := loadgen.Read(t.Context(), cfg)
-		if err != nil {
+	simtest.Run(t, func(t *simtest.T) {
+		cfg := loadtest.Records(loadtest.Cluster(t), 3_000)
+		loadtest.RunClean(t, cfg)
+		for _, cfg.Consumers = range []int{0, 2, 100} {
+			r, err := loadgen.Read(t.Context(), cfg)
+			if err != nil {
+				t.Fatal(err)
+			}
+			d := &r.Detail
+			if *r.Consumed != 3_000 || d.Confirmed != 3_000 || d.Verification.Read != 3_000 || *r.Corrupted != 0 ||
+				d.Verification.Foreign != 0 || r.Violation() != "" {
+				t.Errorf("%d consumers: %+v, %+v", cfg.Consumers, r.Report, d.Verification)
+			}
+			if r.Sent != 0 || r.Acked != 0 || r.Lost != nil || r.Response != nil || r.MsgsPerS <= 0 ||
+				r.BytesPerS <= 100*r.MsgsPerS || r.ClientCPUS <= 0 || d.Mode != "read" {
+				t.Errorf("%d consumers: %+v", cfg.Consumers, r.Report)
+			}
+			var text strings.Builder
+			if err := r.WriteText(&text); err != nil || !strings.Contains(text.String(),
+				"3000 read of 3000 offsets; 0 corrupted") || strings.Contains(text.String(), "acked") {
+				t.Errorf("%v:\n%s", err, &text)
+			}
+		}
+		cl := loadtest.Client(t, cfg.Brokers, kgo.DefaultProduceTopic(cfg.Topic))
+		if err := cl.ProduceSync(t.Context(), kgo.StringRecord("of somebody else")).FirstErr(); err != nil {
 			t.Fatal(err)
 		}
-		d := &r.Detail
-		if *r.Consumed != 3_000 || d.Confirmed != 3_000 || d.Verification.Read != 3_000 || *r.Corrupted != 0 ||
-			d.Verification.Foreign != 0 || r.Violation() != "" {
-			t.Errorf("%d consumers: %+v, %+v", cfg.Consumers, r.Report, d.Verification)
+		if r, err := loadgen.Read(t.Context(), cfg); err != nil || *r.Consumed != 3_001 ||
+			r.Detail.Verification.Foreign != 1 || *r.Corrupted != 0 || r.Violation() != "" {
+			t.Errorf("%+v, %v", r, err)
 		}
-		if r.Sent != 0 || r.Acked != 0 || r.Lost != nil || r.Response != nil || r.MsgsPerS <= 0 ||
-			r.BytesPerS <= 100*r.MsgsPerS || r.ClientCPUS <= 0 || d.Mode != "read" {
-			t.Errorf("%d consumers: %+v", cfg.Consumers, r.Report)
-		}
-		var text strings.Builder
-		if err := r.WriteText(&text); err != nil || !strings.Contains(text.String(),
-			"3000 read of 3000 offsets; 0 corrupted") || strings.Contains(text.String(), "acked") {
-			t.Errorf("%v:\n%s", err, &text)
-		}
-	}
-	cl := beside(t, cfg)
-	if err := cl.ProduceSync(t.Context(), kgo.StringRecord("of somebody else")).FirstErr(); err != nil {
-		t.Fatal(err)
-	}
-	if r, err := loadgen.Read(t.Context(), cfg); err != nil || *r.Consumed != 3_001 ||
-		r.Detail.Verification.Foreign != 1 || *r.Corrupted != 0 || r.Violation() != "" {
-		t.Errorf("%+v, %v", r, err)
-	}
-}
-
-// beside returns a client of the topic that is independent of the load.
-func beside(t *testing.T, cfg loadgen.Config) *kgo.Client {
-	t.Helper()
-	cl, err := kgo.NewClient(kgo.SeedBrokers(cfg.Brokers...), kgo.DefaultProduceTopic(cfg.Topic))
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(cl.Close)
-	return cl
+	})
 }
 
 // TestReadBeginsWhereTheTopicDoes: Read does not wait for deleted records, and returns immediately for an empty topic.
 func TestReadBeginsWhereTheTopicDoes(t *testing.T) {
 	t.Parallel()
-	cfg := loadtest.Records(loadtest.Cluster(t), 1_000)
-	if r, err := loadgen.Read(t.Context(), cfg); err != nil || *r.Consumed != 0 || r.Detail.Confirmed != 0 {
-		t.Fatalf("an empty topic: %+v, %v", r, err)
-	}
-	loadtest.RunClean(t, cfg)
-	adm := kadm.NewClient(beside(t, cfg))
-	ends, err := adm.ListEndOffsets(t.Context(), cfg.Topic)
-	if err != nil {
-		t.Fatal(err)
-	}
-	left, del := int64(0), kadm.Offsets{}
-	ends.Each(func(o kadm.ListedOffset) {
-		at := o.Offset
-		if o.Partition > 0 {
-			at /= 2 // partition 0 is left empty
+	simtest.Run(t, func(t *simtest.T) {
+		cfg := loadtest.Records(loadtest.Cluster(t), 1_000)
+		if r, err := loadgen.Read(t.Context(), cfg); err != nil || *r.Consumed != 0 || r.Detail.Confirmed != 0 {
+			t.Fatalf("an empty topic: %+v, %v", r, err)
 		}
-		del.AddOffset(cfg.Topic, o.Partition, at, -1)
-		left += o.Offset - at
+		loadtest.RunClean(t, cfg)
+		adm := kadm.NewClient(loadtest.Client(t, cfg.Brokers))
+		ends, err := adm.ListEndOffsets(t.Context(), cfg.Topic)
+		if err != nil {
+			t.Fatal(err)
+		}
+		left, del := int64(0), kadm.Offsets{}
+		ends.Each(func(o kadm.ListedOffset) {
+			at := o.Offset
+			if o.Partition > 0 {
+				at /= 2 // partition 0 is left empty
+			}
+			del.AddOffset(cfg.Topic, o.Partition, at, -1)
+			left += o.Offset - at
+		})
+		if _, err := adm.DeleteRecords(t.Context(), del); err != nil {
+			t.Fatal(err)
+		}
+		if r, err := loadgen.Read(t.Context(), cfg); err != nil || left == 1_000 || r.Detail.Confirmed != left ||
+			*r.Consumed != left {
+			t.Errorf("%d left: %+v, %v", left, r, err)
+		}
 	})
-	if _, err := adm.DeleteRecords(t.Context(), del); err != nil {
-		t.Fatal(err)
-	}
-	if r, err := loadgen.Read(t.Context(), cfg); err != nil || left == 1_000 || r.Detail.Confirmed != left ||
-		*r.Consumed != left {
-		t.Errorf("%d left: %+v, %v", left, r, err)
-	}
 }
 
 // TestReadFindsDamage: a wrong record checksum, an undecodable batch and a wrong batch checksum each count as one
@@ -350,18 +347,17 @@ func TestReadFindsDamage(t *testing.T) {
 	t.Parallel()
 	for _, f := range []struct {
 		name        string
-		spoil       func(*testing.T, *kfake.Cluster)
+		spoil       func(testing.TB, *kfake.Cluster)
 		violation   string
 		undecodable int64
 	}{
-		{"a record", func(t *testing.T, c *kfake.Cluster) {
+		{"a record", func(t testing.TB, c *kfake.Cluster) {
 			tamperOnce(t, c, func(r []kmsg.Record) []kmsg.Record { r[1].Value[100] ^= 4; return r })
 		}, "1 corrupted and 9999 good records", 0},
-		{"a batch", func(_ *testing.T, c *kfake.Cluster) { mislabel(c) }, "1 corrupted and", 1},
-		{"a checksum", func(_ *testing.T, c *kfake.Cluster) { turnChecksum(c) }, "1 corrupted and", 1},
+		{"a batch", func(_ testing.TB, c *kfake.Cluster) { mislabel(c) }, "1 corrupted and", 1},
+		{"a checksum", func(_ testing.TB, c *kfake.Cluster) { turnChecksum(c) }, "1 corrupted and", 1},
 	} {
-		t.Run(f.name, func(t *testing.T) {
-			t.Parallel()
+		simtest.Parallel(t, f.name, func(t *simtest.T) {
 			c := loadtest.Cluster(t)
 			cfg := loadtest.Records(c, 10_000)
 			cfg.Verify = false
@@ -388,87 +384,97 @@ func TestReadFindsDamage(t *testing.T) {
 // TestReadFails covers an unreachable broker, a missing topic and invalid configurations.
 func TestReadFails(t *testing.T) {
 	t.Parallel()
-	cluster, nobody := loadtest.Cluster(t), loadtest.Refusing(t)
-	for _, c := range []struct {
-		what string
-		with func(*loadgen.Config)
-		want error
-		word string
-	}{
-		{"no brokers", func(c *loadgen.Config) { c.Brokers = nil }, loadgen.ErrUsage, "no brokers"},
-		{"nobody there", func(c *loadgen.Config) { c.Brokers = []string{nobody} }, loadgen.ErrUnreachable, "refused"},
-		{"a missing topic", func(c *loadgen.Config) { c.Topic = "missing" }, loadgen.ErrUnreachable,
-			"topic missing does not exist"},
-		{"fewer than no consumers", func(c *loadgen.Config) { c.Consumers = -1 }, loadgen.ErrUsage, "consumers -1"},
-		{"a topic to be made", func(c *loadgen.Config) { c.Create = true }, loadgen.ErrUsage,
-			"cannot be combined with --create, --delete"},
-	} {
-		bad := loadtest.Config(cluster)
-		c.with(&bad)
-		if r, err := loadgen.Read(t.Context(), bad); r != nil || !errors.Is(err, c.want) ||
-			!strings.Contains(err.Error(), c.word) {
-			t.Errorf("%s: %v", c.what, err)
+	simtest.Run(t, func(t *simtest.T) {
+		cluster, nobody := loadtest.Cluster(t), t.FreeAddr()
+		for _, c := range []struct {
+			what string
+			with func(*loadgen.Config)
+			want error
+			word string
+		}{
+			{"no brokers", func(c *loadgen.Config) { c.Brokers = nil }, loadgen.ErrUsage, "no brokers"},
+			{"nobody there", func(c *loadgen.Config) { c.Brokers = []string{nobody} }, loadgen.ErrUnreachable,
+				"refused"},
+			{"a missing topic", func(c *loadgen.Config) { c.Topic = "missing" }, loadgen.ErrUnreachable,
+				"topic missing does not exist"},
+			{"fewer than no consumers", func(c *loadgen.Config) { c.Consumers = -1 }, loadgen.ErrUsage, "consumers -1"},
+			{"a topic to be made", func(c *loadgen.Config) { c.Create = true }, loadgen.ErrUsage,
+				"cannot be combined with --create, --delete"},
+		} {
+			bad := loadtest.Config(cluster)
+			c.with(&bad)
+			if r, err := loadgen.Read(t.Context(), bad); r != nil || !errors.Is(err, c.want) ||
+				!strings.Contains(err.Error(), c.word) {
+				t.Errorf("%s: %v", c.what, err)
+			}
 		}
-	}
+	})
 }
 
 // TestReadIsInterrupted: the result covers the records read so far. The broker reports an end offset that is never
 // reached.
 func TestReadIsInterrupted(t *testing.T) {
 	t.Parallel()
-	c := loadtest.Cluster(t)
-	cfg := loadtest.Records(c, 500)
-	loadtest.RunClean(t, cfg)
-	loadtest.Ends(c, func(int32) int64 { return 1 << 40 })
-	ctx, stop := context.WithTimeout(t.Context(), time.Minute)
-	defer stop()
-	cfg.Progress = func(p loadgen.Progress) {
-		if p.Phase == "read" && p.Acked == 500 {
-			stop()
+	simtest.Run(t, func(t *simtest.T) {
+		c := loadtest.Cluster(t)
+		cfg := loadtest.Records(c, 500)
+		loadtest.RunClean(t, cfg)
+		loadtest.Ends(c, func(int32) int64 { return 1 << 40 })
+		ctx, stop := context.WithTimeout(t.Context(), time.Minute)
+		defer stop()
+		cfg.Progress = func(p loadgen.Progress) {
+			if p.Phase == "read" && p.Acked == 500 {
+				stop()
+			}
 		}
-	}
-	r, err := loadgen.Read(ctx, cfg)
-	if !errors.Is(err, loadgen.ErrInterrupted) || r == nil || *r.Consumed != 500 || !r.Detail.Interrupted {
-		t.Errorf("%+v, %v", r, err)
-	}
+		r, err := loadgen.Read(ctx, cfg)
+		if !errors.Is(err, loadgen.ErrInterrupted) || r == nil || *r.Consumed != 500 || !r.Detail.Interrupted {
+			t.Errorf("%+v, %v", r, err)
+		}
+	})
 }
 
 // TestReadEndsAtTheEnd: records appended after the end offset do not count as progress. Otherwise Read would wait for a
 // stuck partition for as long as other clients write.
 func TestReadEndsAtTheEnd(t *testing.T) {
 	t.Parallel()
-	c := loadtest.Cluster(t)
-	cfg := loadtest.Records(c, 4_000)
-	loadtest.RunClean(t, cfg)
-	loadtest.Ends(c, func(partition int32) int64 { return 10 * int64(partition) })
-	if r, err := loadgen.Read(t.Context(), cfg); err != nil || *r.Consumed != 60 || r.Detail.Confirmed != 60 {
-		t.Errorf("%+v, %v, want the 60 records below the ends", r, err)
-	}
+	simtest.Run(t, func(t *simtest.T) {
+		c := loadtest.Cluster(t)
+		cfg := loadtest.Records(c, 4_000)
+		loadtest.RunClean(t, cfg)
+		loadtest.Ends(c, func(partition int32) int64 { return 10 * int64(partition) })
+		if r, err := loadgen.Read(t.Context(), cfg); err != nil || *r.Consumed != 60 || r.Detail.Confirmed != 60 {
+			t.Errorf("%+v, %v, want the 60 records below the ends", r, err)
+		}
+	})
 }
 
 // TestReread counts every record of every pass, and reads none before the caller is ready. An
 // interruption is reported as such, and not as a topic that cannot be read.
 func TestReread(t *testing.T) {
 	t.Parallel()
-	c := loadtest.Cluster(t)
-	cfg := loadtest.Records(c, 500)
-	loadtest.RunClean(t, cfg)
-	ready := 0
-	if n, err := loadgen.Reread(t.Context(), cfg, 3, func() error { ready++; return nil }); n != 1_500 || ready != 1 ||
-		err != nil {
-		t.Errorf("%d records in three passes, ready %d times, %v", n, ready, err)
-	}
-	ctx, stop := context.WithCancel(t.Context())
-	loadtest.Watch(c, kmsg.Fetch, func(kmsg.Request) { stop() })
-	_, err := loadgen.Reread(ctx, cfg, 1_000, func() error { return nil })
-	if !errors.Is(err, context.Canceled) || errors.Is(err, loadgen.ErrIncomplete) {
-		t.Errorf("interrupted: %v", err)
-	}
+	simtest.Run(t, func(t *simtest.T) {
+		c := loadtest.Cluster(t)
+		cfg := loadtest.Records(c, 500)
+		loadtest.RunClean(t, cfg)
+		ready := 0
+		if n, err := loadgen.Reread(t.Context(), cfg, 3, func() error { ready++; return nil }); n != 1_500 ||
+			ready != 1 ||
+			err != nil {
+			t.Errorf("%d records in three passes, ready %d times, %v", n, ready, err)
+		}
+		ctx, stop := context.WithCancel(t.Context())
+		loadtest.Watch(c, kmsg.Fetch, func(kmsg.Request) { stop() })
+		_, err := loadgen.Reread(ctx, cfg, 1_000, func() error { return nil })
+		if !errors.Is(err, context.Canceled) || errors.Is(err, loadgen.ErrIncomplete) {
+			t.Errorf("interrupted: %v", err)
+		}
+	})
 }
 
 // BenchmarkRead reads 300,000 records of 1 KiB back from a fake cluster, which costs more than the reader.
 func BenchmarkRead(b *testing.B) {
-	cfg := loadtest.Records(loadtest.Cluster(b), 300_000)
+	cfg := loadtest.Records(loadtest.LoopbackCluster(b), 300_000)
 	cfg.Verify = false
 	loadtest.Run(b, cfg)
 	b.SetBytes(300_000 * 1024)

@@ -10,23 +10,18 @@ import (
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"dyno/internal/simtest"
 	"dyno/loadgen"
 	"dyno/loadgen/internal/loadtest"
 )
 
 // copyRecords runs a pipeline from topic t of one cluster to topic out of another cluster. The callback returns what
 // becomes of the nth record.
-func copyRecords(t *testing.T, from, to *kfake.Cluster, each func(nth int, r kgo.Record) []kgo.Record) {
-	in, err := kgo.NewClient(kgo.SeedBrokers(from.ListenAddrs()...), kgo.ConsumeTopics("t"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	out, err := kgo.NewClient(kgo.SeedBrokers(to.ListenAddrs()...), kgo.RecordPartitioner(kgo.ManualPartitioner()))
-	if err != nil {
-		t.Fatal(err)
-	}
+func copyRecords(t *simtest.T, from, to *kfake.Cluster, each func(nth int, r kgo.Record) []kgo.Record) {
+	in := loadtest.Client(t, from.ListenAddrs(), kgo.ConsumeTopics("t"))
+	out := loadtest.Client(t, to.ListenAddrs(), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	var wg sync.WaitGroup
-	t.Cleanup(func() { wg.Wait(); in.Close(); out.Close() })
+	t.Cleanup(wg.Wait)
 	wg.Go(func() {
 		for ctx, nth := t.Context(), 0; ctx.Err() == nil; {
 			in.PollFetches(ctx).EachRecord(func(r *kgo.Record) {
@@ -77,8 +72,7 @@ func TestPipeline(t *testing.T) {
 		}, transforms: true},
 	} {
 		for _, kind := range []string{"plain", "agents"} {
-			t.Run(name+"/"+kind, func(t *testing.T) {
-				t.Parallel()
+			simtest.Parallel(t, name+"/"+kind, func(t *simtest.T) {
 				from, to := loadtest.Cluster(t), loadtest.Cluster(t, kfake.SeedTopics(7, "out"))
 				copyRecords(t, from, to, c.each)
 				cfg := loadtest.Records(from, 300)
@@ -104,20 +98,22 @@ func TestPipeline(t *testing.T) {
 // Every record that a later record has overtaken counts as reordered.
 func TestPipelineReorders(t *testing.T) {
 	t.Parallel()
-	from, to := loadtest.Cluster(t), loadtest.Cluster(t, kfake.SeedTopics(7, "out"))
-	var held []kgo.Record
-	copyRecords(t, from, to, func(_ int, r kgo.Record) []kgo.Record {
-		if r.Partition == 0 && len(held) <= 4 {
-			if held = append(held, r); len(held) <= 4 {
-				return nil
+	simtest.Run(t, func(t *simtest.T) {
+		from, to := loadtest.Cluster(t), loadtest.Cluster(t, kfake.SeedTopics(7, "out"))
+		var held []kgo.Record
+		copyRecords(t, from, to, func(_ int, r kgo.Record) []kgo.Record {
+			if r.Partition == 0 && len(held) <= 4 {
+				if held = append(held, r); len(held) <= 4 {
+					return nil
+				}
+				return append([]kgo.Record{r}, held[:4]...)
 			}
-			return append([]kgo.Record{r}, held[:4]...)
+			return []kgo.Record{r}
+		})
+		cfg := loadtest.Records(from, 300)
+		cfg.Producers, cfg.Pipeline = 1, loadgen.Pipeline{Topic: "out", Brokers: to.ListenAddrs()}
+		if r := loadtest.Run(t, cfg); *r.Reordered != 4 || r.Violation() != "" {
+			t.Errorf("%d records are reordered, want 4; violation %q", *r.Reordered, r.Violation())
 		}
-		return []kgo.Record{r}
 	})
-	cfg := loadtest.Records(from, 300)
-	cfg.Producers, cfg.Pipeline = 1, loadgen.Pipeline{Topic: "out", Brokers: to.ListenAddrs()}
-	if r := loadtest.Run(t, cfg); *r.Reordered != 4 || r.Violation() != "" {
-		t.Errorf("%d records are reordered, want 4; violation %q", *r.Reordered, r.Violation())
-	}
 }

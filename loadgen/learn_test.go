@@ -15,7 +15,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -24,16 +23,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"dyno/internal/dialer"
+	"dyno/internal/simtest"
 	"dyno/loadgen"
 )
 
 // learnLab is a fake cluster with the topics t, u and replay, on an in-memory network and a simulated clock. It counts
 // the bytes that it sends.
 type learnLab struct {
-	*testing.T
+	*simtest.T
 	cluster *kfake.Cluster
-	network kfake.VirtualNetwork
 	sent    atomic.Int64
 	out     string
 	start   time.Time // a minute ago
@@ -61,11 +59,11 @@ func (c learnConn) Write(b []byte) (int, error) {
 
 // inLearnLab runs a test in a new lab.
 func inLearnLab(t *testing.T, test func(l *learnLab)) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *simtest.T) {
 		l := &learnLab{T: t, out: filepath.Join(t.TempDir(), "traffic.yaml"), start: time.Now().Add(-time.Minute)}
 		l.cluster = kfake.MustCluster(kfake.Ports(9092), kfake.SeedTopics(4, "t", "replay"), kfake.SeedTopics(2, "u"),
 			kfake.AllowAutoTopicCreation(), kfake.ListenFn(func(network, address string) (net.Listener, error) {
-				listener, err := l.network.Listen(network, address)
+				listener, err := l.Net.ListenOn(network, address)
 				return learnListener{listener, &l.sent}, err
 			}))
 		t.Cleanup(l.cluster.Close)
@@ -86,7 +84,7 @@ func (l *learnLab) must(err error) {
 
 func (l *learnLab) client(opts ...kgo.Opt) *kgo.Client {
 	cl, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(l.cluster.ListenAddrs()...), kgo.ManualFlushing(),
-		kgo.Dialer(l.network.DialContext),
+		kgo.Dialer(l.Net.DialContext),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(kgo.NoCompression())}, opts...)...)
 	l.must(err)
 	l.Cleanup(cl.Close)
@@ -115,7 +113,7 @@ func (l *learnLab) fill(cl *kgo.Client, n int, change func(i int, r *kgo.Record)
 
 func (l *learnLab) learn(ctx context.Context, topics string, opts loadgen.LearnOptions) (string, error) {
 	opts.Out, opts.ReadRate = l.out, cmp.Or(opts.ReadRate, 1<<40)
-	summary, err := loadgen.Learn(dialer.With(ctx, l.network.DialContext),
+	summary, err := loadgen.Learn(ctx,
 		loadgen.Config{Brokers: l.cluster.ListenAddrs(), Topic: topics}, opts)
 	l.Logf("%s%v", summary, err)
 	return strings.Join(strings.Fields(summary), " "), err
@@ -231,7 +229,7 @@ func TestLearnRoundTrip(t *testing.T) {
 			}
 			cfg.Duration, cfg.Records, cfg.BufferedBytesMax = 0, 12_000, 4<<20
 			cfg.Profile.Curve = nil
-			r, err := loadgen.Run(dialer.With(l.Context(), l.network.DialContext), cfg)
+			r, err := loadgen.Run(l.Context(), cfg)
 			if l.must(err); r.Acked != 12_000 || r.Violation() != "" {
 				l.Fatalf("%d records are acknowledged, violation %q", r.Acked, r.Violation())
 			}

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"dyno/internal/simtest"
 	"dyno/loadgen/internal/client"
 	"dyno/loadgen/internal/proof"
 )
@@ -385,38 +386,40 @@ func TestFates(t *testing.T) {
 // TestManyClients: a closed-loop client keeps only one connection after setup.
 func TestManyClients(t *testing.T) {
 	t.Parallel()
-	c, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(4, "t"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
-	var open atomic.Int64
-	dial := kgo.Dialer(func(ctx context.Context, network, addr string) (net.Conn, error) {
-		conn, err := new(net.Dialer).DialContext(ctx, network, addr)
-		if err == nil {
-			open.Add(1)
-			conn = &counted{Conn: conn, closed: sync.OnceFunc(func() { open.Add(-1) })}
+	simtest.Run(t, func(t *simtest.T) {
+		c, err := kfake.NewCluster(kfake.ListenFn(t.ListenSlowly), kfake.NumBrokers(1), kfake.SeedTopics(4, "t"))
+		if err != nil {
+			t.Fatal(err)
 		}
-		return conn, err
+		defer c.Close()
+		var open atomic.Int64
+		dial := kgo.Dialer(func(ctx context.Context, network, addr string) (net.Conn, error) {
+			conn, err := t.Net.DialContext(ctx, network, addr)
+			if err == nil {
+				open.Add(1)
+				conn = &counted{Conn: conn, closed: sync.OnceFunc(func() { open.Add(-1) })}
+			}
+			return conn, err
+		})
+		cfg := Config{Topic: "t", ClosedLoop: 100, Duration: 20 * time.Millisecond}
+		cfg.setDefaults()
+		opts := []kgo.Opt{kgo.SeedBrokers(c.ListenAddrs()...), kgo.DisableClientMetrics(), dial}
+		l := &load{target: target{cfg: &cfg, shared: opts, layout: fourPartitions}, clk: newClock(), part: part{0, 1}}
+		l.createProducers()
+		defer l.close()
+		if err := l.connect(t.Context(), make([]int32, 4)); err != nil {
+			t.Fatal(err)
+		}
+		if n := open.Load(); n != 100 {
+			t.Errorf("100 clients have %d connections", n)
+		}
+		if _, err := l.saturateFor(t.Context(), cfg.Duration); err != nil {
+			t.Fatal(err)
+		}
+		if sum := gather(l.recorders, &l.scratch).Counts; sum.Acked == 0 || sum.Failed+sum.Unknown != 0 {
+			t.Errorf("%d acked, %d failed, %d unknown", sum.Acked, sum.Failed, sum.Unknown)
+		}
 	})
-	cfg := Config{Topic: "t", ClosedLoop: 100, Duration: 300 * time.Millisecond}
-	cfg.setDefaults()
-	opts := []kgo.Opt{kgo.SeedBrokers(c.ListenAddrs()...), kgo.DisableClientMetrics(), dial}
-	l := &load{target: target{cfg: &cfg, shared: opts, layout: fourPartitions}, clk: newClock(), part: part{0, 1}}
-	l.createProducers()
-	defer l.close()
-	if err := l.connect(t.Context(), make([]int32, 4)); err != nil {
-		t.Fatal(err)
-	}
-	if n := open.Load(); n != 100 {
-		t.Errorf("100 clients have %d connections", n)
-	}
-	if _, err := l.saturateFor(t.Context(), cfg.Duration); err != nil {
-		t.Fatal(err)
-	}
-	if sum := gather(l.recorders, &l.scratch).Counts; sum.Acked == 0 || sum.Failed+sum.Unknown != 0 {
-		t.Errorf("%d acked, %d failed, %d unknown", sum.Acked, sum.Failed, sum.Unknown)
-	}
 }
 
 // counted is a connection that reports its first Close.

@@ -13,7 +13,6 @@ import (
 
 	"dyno/internal/sleep"
 	"dyno/loadgen"
-	"dyno/loadgen/internal/loadtest"
 )
 
 // paced is a system for one closed-loop client that answers at a rate which depends on the second of the run.
@@ -134,7 +133,7 @@ func TestUntilSteadyRefusesWhatCannotWork(t *testing.T) {
 		"arrival pattern step":   {UntilSteady: true, Rate: 10, Profile: step},
 		"needs the Kafka proto":  {VerifyLive: true, System: &memory{}},
 	} {
-		cfg.Brokers = []string{loadtest.Refusing(t)}
+		cfg.Brokers = []string{"unused:1"}
 		if err := cfg.Validate(); !errors.Is(err, loadgen.ErrUsage) || !strings.Contains(err.Error(), want) {
 			t.Errorf("error %v, want %q", err, want)
 		}

@@ -4,10 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
-	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -18,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"go.uber.org/goleak"
 
+	"dyno/internal/simtest"
 	"dyno/loadgen"
 	"dyno/loadgen/internal/loadtest"
 )
@@ -95,7 +93,6 @@ var modes = []struct {
 	{"gzip", func(c *loadgen.Config) { c.Compression, c.Workload.Compressibility = "gzip", 0.5 }, nil},
 	{"snappy", func(c *loadgen.Config) { c.Compression, c.Workload.Compressibility = "snappy", 0.5 }, nil},
 	{"lz4", func(c *loadgen.Config) { c.Compression, c.Workload.Compressibility = "lz4", 0.5 }, nil},
-	{"zstd", func(c *loadgen.Config) { c.Compression, c.Workload.Compressibility = "zstd", 0.5 }, nil},
 	{"poisson-zipf-lognormal", func(c *loadgen.Config) {
 		c.Rate, c.Profile.Arrivals = 5_000, loadgen.Poisson
 		c.Workload = loadgen.Workload{Size: loadgen.Size{Mean: 500}, Keys: loadgen.Keys{Kind: "zipf", Count: 100}}
@@ -105,134 +102,146 @@ var modes = []struct {
 func TestModes(t *testing.T) {
 	t.Parallel()
 	for _, m := range modes {
-		t.Run(m.name, func(t *testing.T) {
-			t.Parallel()
+		simtest.Parallel(t, m.name, func(t *simtest.T) {
 			cfg := loadtest.Config(loadtest.Cluster(t))
 			m.with(&cfg)
 			r := loadtest.RunClean(t, cfg)
 			if m.check != nil {
-				m.check(t, r)
+				m.check(t.T, r)
 			}
 		})
 	}
+}
+
+// TestZstd is the mode that cannot run in a bubble; see package simtest.
+func TestZstd(t *testing.T) {
+	t.Parallel()
+	cfg := loadtest.Records(loadtest.LoopbackCluster(t), 3_000)
+	cfg.Compression, cfg.Workload.Compressibility = "zstd", 0.5
+	loadtest.RunClean(t, cfg)
 }
 
 // TestTopicOfSeveralRuns: the counts and the throughput include only this run's records.
 func TestTopicOfSeveralRuns(t *testing.T) {
 	t.Parallel()
-	cfg := loadtest.Records(loadtest.Cluster(t), 1_000)
-	for range 3 {
-		if r := loadtest.RunClean(t, cfg); *r.Consumed != 1_000 || r.Detail.Confirmed != 1_000 {
-			t.Fatalf("consumed %d, confirmed %d, want 1,000", *r.Consumed, r.Detail.Confirmed)
+	simtest.Run(t, func(t *simtest.T) {
+		cfg := loadtest.Records(loadtest.Cluster(t), 1_000)
+		for range 3 {
+			if r := loadtest.RunClean(t, cfg); *r.Consumed != 1_000 || r.Detail.Confirmed != 1_000 {
+				t.Fatalf("consumed %d, confirmed %d, want 1,000", *r.Consumed, r.Detail.Confirmed)
+			}
 		}
-	}
+	})
 }
 
 // TestOtherWriters: records of other writers, before and during the timed window, are not counted as this run's.
 func TestOtherWriters(t *testing.T) {
 	t.Parallel()
-	c := loadtest.Cluster(t)
-	other, err := kgo.NewClient(kgo.SeedBrokers(c.ListenAddrs()...), kgo.DefaultProduceTopic("t"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer other.Close()
-	cfg := loadtest.Config(c)
-	cfg.Producers, cfg.Rate, cfg.Warmup = 1, 4_000, 200*time.Millisecond
-	answers := 0
-	cfg.Acked = func(int32, time.Duration) {
-		answers++
-		if answers == 1 || answers == 1_500 { // of 2,000
-			for range 3_000 {
-				other.Produce(t.Context(), kgo.StringRecord("another's"), nil)
-			}
-			if err := other.Flush(t.Context()); err != nil {
-				t.Error(err)
+	simtest.Run(t, func(t *simtest.T) {
+		c := loadtest.Cluster(t)
+		other := loadtest.Client(t, c.ListenAddrs(), kgo.DefaultProduceTopic("t"))
+		cfg := loadtest.Config(c)
+		cfg.Producers, cfg.Rate, cfg.Warmup = 1, 4_000, 200*time.Millisecond
+		answers := 0
+		cfg.Acked = func(int32, time.Duration) {
+			answers++
+			if answers == 1 || answers == 1_500 { // of 2,000
+				for range 3_000 {
+					other.Produce(t.Context(), kgo.StringRecord("another's"), nil)
+				}
+				if err := other.Flush(t.Context()); err != nil {
+					t.Error(err)
+				}
 			}
 		}
-	}
-	r := loadtest.RunClean(t, cfg)
-	// Expect about 1,200, minus the records acknowledged while the mark was taken, plus the warm-up's backlog.
-	if n := r.Detail.Confirmed; n < 1_000 || n > 2_000 {
-		t.Errorf("%d records confirmed, want 1,000 to 2,000", n)
-	}
-	if n := r.Detail.Verification.Foreign; n != 6_000 {
-		t.Errorf("%d foreign records, want 6,000", n)
-	}
+		r := loadtest.RunClean(t, cfg)
+		// Expect about 1,200, minus the records acknowledged while the mark was taken, plus the warm-up's backlog.
+		if n := r.Detail.Confirmed; n < 1_000 || n > 2_000 {
+			t.Errorf("%d records confirmed, want 1,000 to 2,000", n)
+		}
+		if n := r.Detail.Verification.Foreign; n != 6_000 {
+			t.Errorf("%d foreign records, want 6,000", n)
+		}
+	})
 }
 
 func TestReportContract(t *testing.T) {
 	t.Parallel()
-	cfg := loadtest.Config(loadtest.Cluster(t))
-	cfg.Verify = false
-	raw, err := loadtest.Run(t, cfg).JSON()
-	if err != nil {
-		t.Fatal(err)
-	}
-	var m map[string]any
-	if err := json.Unmarshal(raw, &m); err != nil {
-		t.Fatal(err)
-	}
-	want := []string{"schema", "sent", "acked", "failed", "unknown", "consumed", "lost", "duplicated", "reordered",
-		"corrupted",
-		"msgs_per_s", "bytes_per_s", "response_ns", "service_ns", "delay_ns", "e2e_ns", "saturated",
-		"client_cpu_s", "throttled_ns", "unchecked", "steady", "phases", "steady_reached", "errors", "interrupted"}
-	for _, k := range want {
-		if _, ok := m[k]; !ok {
-			t.Errorf("%s is missing", k)
+	simtest.Run(t, func(t *simtest.T) {
+		cfg := loadtest.Config(loadtest.Cluster(t))
+		cfg.Verify = false
+		raw, err := loadtest.Run(t, cfg).JSON()
+		if err != nil {
+			t.Fatal(err)
 		}
-	}
-	if len(m) != len(want) {
-		t.Errorf("%d keys, want %d: %s", len(m), len(want), raw)
-	}
-	for _, k := range []string{"consumed", "lost", "duplicated", "reordered", "corrupted", "delay_ns", "e2e_ns"} {
-		if m[k] != nil {
-			t.Errorf("%s is %v although it was not measured", k, m[k])
+		var m map[string]any
+		if err := json.Unmarshal(raw, &m); err != nil {
+			t.Fatal(err)
 		}
-	}
-	if m["schema"] != "dyno.load/1" {
-		t.Errorf("schema %v", m["schema"])
-	}
+		want := []string{"schema", "sent", "acked", "failed", "unknown", "consumed", "lost", "duplicated", "reordered",
+			"corrupted",
+			"msgs_per_s", "bytes_per_s", "response_ns", "service_ns", "delay_ns", "e2e_ns", "saturated",
+			"client_cpu_s", "throttled_ns", "unchecked", "steady", "phases", "steady_reached", "errors", "interrupted"}
+		for _, k := range want {
+			if _, ok := m[k]; !ok {
+				t.Errorf("%s is missing", k)
+			}
+		}
+		if len(m) != len(want) {
+			t.Errorf("%d keys, want %d: %s", len(m), len(want), raw)
+		}
+		for _, k := range []string{"consumed", "lost", "duplicated", "reordered", "corrupted", "delay_ns", "e2e_ns"} {
+			if m[k] != nil {
+				t.Errorf("%s is %v although it was not measured", k, m[k])
+			}
+		}
+		if m["schema"] != "dyno.load/1" {
+			t.Errorf("schema %v", m["schema"])
+		}
+	})
 }
 
-// TestStallOnTheWire repeats TestStallAnalytic with a real client in real time. The fake cluster stalls for 0.6 s under
+// TestStallOnTheWire repeats TestStallAnalytic with a real Kafka client. The fake cluster stalls for 0.6 s under
 // 10,000 records/s. Of the 15,000 records due in 1.5 s, 6,000 wait up to 0.6 s. 150 records are above the p99, so the
 // p99 is 0.585 s and the p99.9 is 0.5985 s. Four closed-loop clients report a much lower p90 for the same stall.
 func TestStallOnTheWire(t *testing.T) {
-	stalled := func(with func(*loadgen.Config)) *loadgen.Result {
-		c := loadtest.Cluster(t)
-		var begin time.Time
-		var once atomic.Bool
-		loadtest.Watch(c, kmsg.Produce, func(kmsg.Request) {
-			if begin.IsZero() {
-				begin = time.Now()
+	simtest.Run(t, func(t *simtest.T) {
+		stalled := func(with func(*loadgen.Config)) *loadgen.Result {
+			c := loadtest.Cluster(t)
+			var begin time.Time
+			var once atomic.Bool
+			loadtest.Watch(c, kmsg.Produce, func(kmsg.Request) {
+				if begin.IsZero() {
+					begin = time.Now()
+				}
+				if time.Since(begin) > 300*time.Millisecond && !once.Swap(true) {
+					<-time.After(600 * time.Millisecond)
+				}
+			})
+			cfg := loadtest.Config(c)
+			cfg.Verify, cfg.Duration, cfg.BufferedBytesMax, cfg.Workload.Size.Fixed = false, 1500*time.Millisecond, 0,
+				100
+			with(&cfg)
+			r := loadtest.Run(t, cfg)
+			if !once.Load() {
+				t.Fatal("the stall never happened")
 			}
-			if time.Since(begin) > 300*time.Millisecond && !once.Swap(true) {
-				<-time.After(600 * time.Millisecond)
-			}
-		})
-		cfg := loadtest.Config(c)
-		cfg.Verify, cfg.Duration, cfg.BufferedBytesMax, cfg.Workload.Size.Fixed = false, 1500*time.Millisecond, 0, 100
-		with(&cfg)
-		r := loadtest.Run(t, cfg)
-		if !once.Load() {
-			t.Fatal("the stall never happened")
+			return r
 		}
-		return r
-	}
-	open := stalled(func(c *loadgen.Config) { c.Rate = 10_000 })
-	// Noise can only add latency, and a busy machine may add a lot.
-	if p99, p999 := open.Response.P99, open.Response.P999; p99 < 567e6 || p999 < 580e6 || p999 > 5e9 {
-		t.Errorf("open loop: p99 %v, p99.9 %v, want 0.585 and 0.5985 s", time.Duration(p99), time.Duration(p999))
-	}
-	if open.Sent != 15_000 {
-		t.Errorf("sent %d, want every scheduled record, 15,000", open.Sent)
-	}
-	closed := stalled(func(c *loadgen.Config) { c.ClosedLoop = 4 })
-	if closed.Response.Max < 590e6 || closed.Response.P90 > 150e6 {
-		t.Errorf("closed loop: p90 %v, max %v: want it to hide the stall from p90", time.Duration(closed.Response.P90),
-			time.Duration(closed.Response.Max))
-	}
+		open := stalled(func(c *loadgen.Config) { c.Rate = 10_000 })
+		if p99, p999 := open.Response.P99, open.Response.P999; p99 < 567e6 || p999 < 580e6 || p999 > 700e6 {
+			t.Errorf("open loop: p99 %v, p99.9 %v, want 0.585 and 0.5985 s", time.Duration(p99), time.Duration(p999))
+		}
+		if open.Sent != 15_000 {
+			t.Errorf("sent %d, want every scheduled record, 15,000", open.Sent)
+		}
+		closed := stalled(func(c *loadgen.Config) { c.ClosedLoop = 4 })
+		if closed.Response.Max < 590e6 || closed.Response.P90 > 150e6 {
+			t.Errorf("closed loop: p90 %v, max %v: want it to hide the stall from p90",
+				time.Duration(closed.Response.P90),
+				time.Duration(closed.Response.Max))
+		}
+	})
 }
 
 // Config.Acked is called once for every acknowledged record, and not for the probe's records. With a spread of one
@@ -240,7 +249,7 @@ func TestStallOnTheWire(t *testing.T) {
 func TestAckedIsTold(t *testing.T) {
 	t.Parallel()
 	var told [4]atomic.Int64
-	cfg := loadtest.Records(loadtest.Cluster(t), 1_000)
+	cfg := loadtest.Records(loadtest.LoopbackCluster(t), 1_000)
 	cfg.Producers, cfg.Spread, cfg.Rate, cfg.ProbeDuration = 1, 1, 20_000, 50*time.Millisecond
 	cfg.Acked = func(partition int32, service time.Duration) {
 		if service > 0 {
@@ -256,7 +265,7 @@ func TestAckedIsTold(t *testing.T) {
 }
 
 // untilAcked returns a context that is cancelled once more than n records of cfg's run are acknowledged.
-func untilAcked(t *testing.T, cfg *loadgen.Config, n int64) context.Context {
+func untilAcked(t testing.TB, cfg *loadgen.Config, n int64) context.Context {
 	ctx, stop := context.WithCancel(t.Context())
 	cfg.Duration, cfg.Rate = time.Minute, 1_000
 	cfg.Progress = func(p loadgen.Progress) {
@@ -269,29 +278,33 @@ func untilAcked(t *testing.T, cfg *loadgen.Config, n int64) context.Context {
 
 func TestInterrupt(t *testing.T) {
 	t.Parallel()
-	cfg := loadtest.Config(loadtest.Cluster(t))
-	r, err := loadgen.Run(untilAcked(t, &cfg, 100), cfg)
-	if !errors.Is(err, loadgen.ErrInterrupted) || r == nil || !r.Detail.Interrupted {
-		t.Fatalf("%v, %v", r, err)
-	}
-	loadtest.CheckClean(t, r)
+	simtest.Run(t, func(t *simtest.T) {
+		cfg := loadtest.Config(loadtest.Cluster(t))
+		r, err := loadgen.Run(untilAcked(t, &cfg, 100), cfg)
+		if !errors.Is(err, loadgen.ErrInterrupted) || r == nil || !r.Detail.Interrupted {
+			t.Fatalf("%v, %v", r, err)
+		}
+		loadtest.CheckClean(t, r)
+	})
 }
 
 // An interrupted run does not wait until an hour of records is read back.
 func TestInterruptedReadBackEnds(t *testing.T) {
 	t.Parallel()
-	c := loadtest.Cluster(t)
-	loadtest.Mute(c, kmsg.Fetch, 0)
-	cfg := loadtest.Config(c)
-	cfg.DrainTimeout = 300 * time.Millisecond
-	r, err := loadgen.Run(untilAcked(t, &cfg, 0), cfg)
-	if r == nil || !errors.Is(err, loadgen.ErrIncomplete) || !strings.Contains(err.Error(), "interrupted") {
-		t.Errorf("%v, %v", r, err)
-	}
+	simtest.Run(t, func(t *simtest.T) {
+		c := loadtest.Cluster(t)
+		loadtest.Mute(c, kmsg.Fetch, 0)
+		cfg := loadtest.Config(c)
+		cfg.DrainTimeout = 300 * time.Millisecond
+		r, err := loadgen.Run(untilAcked(t, &cfg, 0), cfg)
+		if r == nil || !errors.Is(err, loadgen.ErrIncomplete) || !strings.Contains(err.Error(), "interrupted") {
+			t.Errorf("%v, %v", r, err)
+		}
+	})
 }
 
 func TestErrors(t *testing.T) {
-	cluster, nobody := loadtest.Cluster(t), loadtest.Refusing(t)
+	const nobody = "127.0.0.1:1" // on the test's network
 	for _, f := range []struct {
 		name string
 		with func(*loadgen.Config)
@@ -327,8 +340,8 @@ func TestErrors(t *testing.T) {
 			c.Topic, c.Create, c.RF = "wide", true, 3
 		}, loadgen.ErrUnreachable},
 	} {
-		t.Run(f.name, func(t *testing.T) {
-			cfg := loadtest.Config(cluster)
+		simtest.Parallel(t, f.name, func(t *simtest.T) {
+			cfg := loadtest.Config(loadtest.Cluster(t))
 			f.with(&cfg)
 			r, err := loadgen.Run(t.Context(), cfg)
 			if r != nil || !errors.Is(err, f.want) {
@@ -348,238 +361,101 @@ func TestErrors(t *testing.T) {
 // window.
 func TestAnswersEndBeforeTheWindow(t *testing.T) {
 	t.Parallel()
-	c := loadtest.Cluster(t)
-	loadtest.Mute(c, kmsg.Produce, 20)
-	cfg := loadtest.Config(c)
-	cfg.Verify, cfg.Producers, cfg.Consumers, cfg.Rate, cfg.Duration = false, 1, 1, 100, time.Second
-	cfg.DrainTimeout = 300 * time.Millisecond
-	r := loadtest.Run(t, cfg)
-	if r.Unknown == 0 || r.Acked == 0 || r.E2E == nil {
-		t.Errorf("%d acked, %d unknown, end to end %v", r.Acked, r.Unknown, r.E2E)
-	}
-	if want := float64(r.Detail.Confirmed); r.MsgsPerS > want*1.01 {
-		t.Errorf("%.0f records/s, but %.0f over the window of 1 s", r.MsgsPerS, want)
-	}
+	simtest.Run(t, func(t *simtest.T) {
+		c := loadtest.Cluster(t)
+		loadtest.Mute(c, kmsg.Produce, 20)
+		cfg := loadtest.Config(c)
+		cfg.Verify, cfg.Producers, cfg.Consumers, cfg.Rate, cfg.Duration = false, 1, 1, 100, time.Second
+		cfg.DrainTimeout = 300 * time.Millisecond
+		r := loadtest.Run(t, cfg)
+		if r.Unknown == 0 || r.Acked == 0 || r.E2E == nil {
+			t.Errorf("%d acked, %d unknown, end to end %v", r.Acked, r.Unknown, r.E2E)
+		}
+		if want := float64(r.Detail.Confirmed); r.MsgsPerS > want*1.01 {
+			t.Errorf("%.0f records/s, but %.0f over the window of 1 s", r.MsgsPerS, want)
+		}
+	})
 }
 
 // Records that are still unacknowledged when the window ends are reported.
 func TestAnsweredAfterTheWindow(t *testing.T) {
 	t.Parallel()
-	c := loadtest.Cluster(t)
-	loadtest.Watch(c, kmsg.Produce, func(kmsg.Request) {
-		c.SleepControl(func() { <-time.After(300 * time.Millisecond) })
+	simtest.Run(t, func(t *simtest.T) {
+		c := loadtest.Cluster(t)
+		loadtest.Watch(c, kmsg.Produce, func(kmsg.Request) {
+			c.SleepControl(func() { <-time.After(300 * time.Millisecond) })
+		})
+		cfg := loadtest.Config(c)
+		cfg.Producers, cfg.Rate, cfg.Duration = 1, 1_000, time.Second
+		if r := loadtest.Run(t, cfg); r.Acked != 1_000 || r.Detail.After < 100 || r.Detail.After > 900 {
+			t.Errorf("%d acked, %d of them after the window; each waits for 300 ms", r.Acked, r.Detail.After)
+		}
 	})
-	cfg := loadtest.Config(c)
-	cfg.Producers, cfg.Rate, cfg.Duration = 1, 1_000, time.Second
-	if r := loadtest.Run(t, cfg); r.Acked != 1_000 || r.Detail.After < 100 || r.Detail.After > 900 {
-		t.Errorf("%d acked, %d of them after the window; each waits for 300 ms", r.Acked, r.Detail.After)
-	}
 }
 
 // The window includes the pause after its last burst.
 func TestBurstsHaveTheirPauses(t *testing.T) {
 	t.Parallel()
-	cfg := loadtest.Config(loadtest.Cluster(t))
-	cfg.Rate, cfg.Duration = 1_000, time.Second
-	cfg.Profile = loadgen.Profile{Arrivals: loadgen.Burst, BurstPeriod: 500 * time.Millisecond}
-	if r := loadtest.Run(t, cfg); r.Sent != 1_000 || r.MsgsPerS > 1_001 {
-		t.Errorf("%d sent, %.0f/s; want 1,000 at 1,000/s", r.Sent, r.MsgsPerS)
-	}
+	simtest.Run(t, func(t *simtest.T) {
+		cfg := loadtest.Config(loadtest.Cluster(t))
+		cfg.Rate, cfg.Duration = 1_000, time.Second
+		cfg.Profile = loadgen.Profile{Arrivals: loadgen.Burst, BurstPeriod: 500 * time.Millisecond}
+		if r := loadtest.Run(t, cfg); r.Sent != 1_000 || r.MsgsPerS > 1_001 {
+			t.Errorf("%d sent, %.0f/s; want 1,000 at 1,000/s", r.Sent, r.MsgsPerS)
+		}
+	})
 }
 
 // If the cluster is unreachable at the end, Run still returns a result, and keeps a topic whose acknowledged records
 // were not verified.
 func TestUnverifiedTopicIsKept(t *testing.T) {
 	t.Parallel()
-	c := loadtest.Cluster(t)
-	var produced atomic.Bool
-	loadtest.Watch(c, kmsg.Produce, func(kmsg.Request) { produced.Store(true) })
-	c.Fault(kfake.Fault{
-		Keys: []kmsg.Key{kmsg.ListOffsets}, Err: kerr.TopicAuthorizationFailed, Count: -1,
-		When: func(kmsg.Request) bool { return produced.Load() },
+	simtest.Run(t, func(t *simtest.T) {
+		c := loadtest.Cluster(t)
+		var produced atomic.Bool
+		loadtest.Watch(c, kmsg.Produce, func(kmsg.Request) { produced.Store(true) })
+		c.Fault(kfake.Fault{
+			Keys: []kmsg.Key{kmsg.ListOffsets}, Err: kerr.TopicAuthorizationFailed, Count: -1,
+			When: func(kmsg.Request) bool { return produced.Load() },
+		})
+		cfg := loadtest.Config(c)
+		cfg.Topic, cfg.Create, cfg.Delete = "made", true, true
+		r, err := loadgen.Run(t.Context(), cfg)
+		if r == nil || !errors.Is(err, loadgen.ErrUnreachable) {
+			t.Fatalf("%v, %v", r, err)
+		}
+		if !r.Detail.Kept || r.Acked == 0 || r.MsgsPerS == 0 || r.Response == nil || r.Detail.Verification != nil {
+			t.Errorf("%+v", r.Report)
+		}
+		if c.TopicInfo("made") == nil {
+			t.Error("the topic is gone")
+		}
 	})
-	cfg := loadtest.Config(c)
-	cfg.Topic, cfg.Create, cfg.Delete = "made", true, true
-	r, err := loadgen.Run(t.Context(), cfg)
-	if r == nil || !errors.Is(err, loadgen.ErrUnreachable) {
-		t.Fatalf("%v, %v", r, err)
-	}
-	if !r.Detail.Kept || r.Acked == 0 || r.MsgsPerS == 0 || r.Response == nil || r.Detail.Verification != nil {
-		t.Errorf("%+v", r.Report)
-	}
-	if c.TopicInfo("made") == nil {
-		t.Error("the topic is gone")
-	}
 }
 
 // A timed run continues to the end of its window, even if the cluster is silent for longer than the drain timeout.
 func TestSilenceDoesNotEndATimedRun(t *testing.T) {
 	t.Parallel()
-	c := loadtest.Cluster(t)
-	var silent atomic.Bool
-	resumed, resume := context.WithCancel(t.Context())
-	defer resume()
-	loadtest.Watch(c, kmsg.Produce, func(kmsg.Request) {
-		if silent.Load() {
-			c.SleepControl(func() { <-resumed.Done() })
-		}
-	})
-	cfg := loadtest.Config(c)
-	cfg.Producers, cfg.Rate, cfg.Duration, cfg.DrainTimeout = 1, 100, 3*time.Second, 300*time.Millisecond
-	cfg.Progress = func(p loadgen.Progress) {
-		silent.Store(p.Elapsed > 500*time.Millisecond && p.Elapsed < 1500*time.Millisecond)
-		if p.Elapsed >= 1500*time.Millisecond {
-			resume()
-		}
-	}
-	if r := loadtest.Run(t, cfg); r.Sent != 300 || r.Acked < 200 { // the last answers may come after the drain
-		t.Errorf("%d sent, %d acked, want 300", r.Sent, r.Acked)
-	}
-}
-
-// memory is a System that stores its partitions in memory, and can lose one record.
-type memory struct {
-	lose int // position of the record to lose in partition 0; 0 loses none
-
-	mu    sync.Mutex
-	parts [][]*kgo.Record // guarded by mu
-	from  []map[int]bool  // guarded by mu: partitions by producer
-
-	// No record is answered until each producer has sent as many records as want has partitions for it, so that
-	// no producer uses up the records of the load before another producer is scheduled.
-	want    []map[int]bool
-	started sync.WaitGroup
-}
-
-func (m *memory) Prepare(_ context.Context, partitions int) error {
-	m.parts = make([][]*kgo.Record, partitions)
-	return nil
-}
-
-func (m *memory) Connect(_ context.Context, producer, partition int) (loadgen.Sender, error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	for len(m.from) <= producer {
-		m.from = append(m.from, map[int]bool{})
-	}
-	s := &memorySender{m: m, producer: producer, answers: make(chan func(), 1<<16)}
-	s.done.Go(func() {
-		m.started.Wait()
-		for answer := range s.answers {
-			answer()
-			s.open.Done()
-		}
-	})
-	return s, nil
-}
-
-func (m *memory) Ends(context.Context) ([]int64, error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	var ends []int64
-	for _, p := range m.parts {
-		ends = append(ends, int64(len(p)))
-	}
-	return ends, nil
-}
-
-func (m *memory) Read(_ context.Context, ends []int64, take func(*kgo.Record)) error {
-	for p, end := range ends {
-		for i, r := range m.parts[p][:end] {
-			if p > 0 || i+1 != m.lose {
-				take(r)
-			}
-		}
-	}
-	return nil
-}
-
-func (m *memory) Violation(r *loadgen.Result) string {
-	if v := r.Detail.Verification; v != nil && v.Lost > 0 {
-		return fmt.Sprintf("%d gone", v.Lost)
-	}
-	return ""
-}
-
-func (m *memory) Close() {}
-
-// memorySender calls promises from its own goroutine, as real clients do.
-type memorySender struct {
-	m        *memory
-	producer int
-	sent     int // guarded by m.mu
-	answers  chan func()
-	open     sync.WaitGroup // records without an answer
-	done     sync.WaitGroup
-	closed   sync.Once
-}
-
-func (s *memorySender) TryProduce(_ context.Context, r *kgo.Record, promise func(*kgo.Record, error)) {
-	s.m.mu.Lock()
-	p := &s.m.parts[r.Partition]
-	r.Offset = int64(len(*p))
-	*p = append(*p, &kgo.Record{Partition: r.Partition, Offset: r.Offset, Value: slices.Clone(r.Value)})
-	s.m.from[s.producer][int(r.Partition)] = true
-	if s.sent++; s.sent <= len(s.m.want[s.producer]) {
-		s.m.started.Done()
-	}
-	s.m.mu.Unlock()
-	s.open.Add(1)
-	s.answers <- func() { promise(r, nil) }
-}
-
-func (s *memorySender) Flush(context.Context) error { s.open.Wait(); return nil }
-
-func (s *memorySender) Close() {
-	s.closed.Do(func() { s.open.Wait(); close(s.answers); s.done.Wait() })
-}
-
-// Every load mode settles and reads back the records that it sent to a System, and each producer uses only its own
-// partitions.
-func TestAnotherSystemIsLoaded(t *testing.T) {
-	for name, c := range map[string]struct {
-		cfg  loadgen.Config
-		lose int
-		from []map[int]bool
-	}{
-		"saturating": {loadgen.Config{Producers: 2, Partitions: 5, Pending: 7, Spread: 1}, 0,
-			[]map[int]bool{{0: true, 2: true, 4: true}, {1: true, 3: true}}},
-		"closed": {loadgen.Config{ClosedLoop: 3, Partitions: 2}, 0,
-			[]map[int]bool{{0: true}, {1: true}, {0: true}}},
-		"open": {loadgen.Config{Rate: 2000, Producers: 1, Partitions: 3, Spread: 1}, 0,
-			[]map[int]bool{{0: true, 1: true, 2: true}}},
-		"a loss": {loadgen.Config{Producers: 1, Partitions: 1, Pending: 7}, 3, []map[int]bool{{0: true}}},
-	} {
-		t.Run(name, func(t *testing.T) {
-			m := &memory{lose: c.lose, want: c.from}
-			for _, partitions := range c.from {
-				m.started.Add(len(partitions))
-			}
-			c.cfg.System, c.cfg.Brokers, c.cfg.Verify = m, []string{"here:1"}, true
-			c.cfg.Warmup, c.cfg.Duration, c.cfg.Workload.Size.Fixed = 20*time.Millisecond, 50*time.Millisecond, 64
-			if c.cfg.Rate == 0 { // without a schedule, a busy machine may send nothing in so short a time
-				c.cfg.Duration, c.cfg.Records = 0, 500
-			}
-			r, err := loadgen.Run(t.Context(), c.cfg)
-			if err != nil {
-				t.Fatal(err)
-			}
-			lost, want := int64(0), ""
-			if c.lose > 0 {
-				lost, want = 1, "1 gone"
-			}
-			if r.Acked == 0 || r.Acked != r.Sent || *r.Consumed != r.Acked-lost || *r.Lost != lost ||
-				*r.Corrupted != 0 || r.Violation() != want {
-				t.Errorf("%+v, %+v, %q", r.Report, r.Detail.Verification, r.Violation())
-			}
-			if c.cfg.Rate > 0 && r.Sent != 140 {
-				t.Errorf("%d sent of a schedule of 140", r.Sent)
-			}
-			if !slices.EqualFunc(m.from, c.from, func(a, b map[int]bool) bool {
-				return fmt.Sprint(a) == fmt.Sprint(b)
-			}) {
-				t.Errorf("producers sent to %v, want %v", m.from, c.from)
+	simtest.Run(t, func(t *simtest.T) {
+		c := loadtest.Cluster(t)
+		var silent atomic.Bool
+		resumed, resume := context.WithCancel(t.Context())
+		defer resume()
+		loadtest.Watch(c, kmsg.Produce, func(kmsg.Request) {
+			if silent.Load() {
+				c.SleepControl(func() { <-resumed.Done() })
 			}
 		})
-	}
+		cfg := loadtest.Config(c)
+		cfg.Producers, cfg.Rate, cfg.Duration, cfg.DrainTimeout = 1, 100, 3*time.Second, 300*time.Millisecond
+		cfg.Progress = func(p loadgen.Progress) {
+			silent.Store(p.Elapsed > 500*time.Millisecond && p.Elapsed < 1500*time.Millisecond)
+			if p.Elapsed >= 1500*time.Millisecond {
+				resume()
+			}
+		}
+		if r := loadtest.Run(t, cfg); r.Sent != 300 || r.Acked < 200 { // the last answers may come after the drain
+			t.Errorf("%d sent, %d acked, want 300", r.Sent, r.Acked)
+		}
+	})
 }

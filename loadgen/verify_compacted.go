@@ -216,6 +216,8 @@ func (l *load) sealEnds(ctx context.Context, ends []int64) ([]int64, error) {
 			records = append(records, r)
 		}
 	}
+	// Without a producer id, the client's senders would wait for a mutex, which stops a simulated clock.
+	_, _, _ = cl.ProducerID(ctx) // ProduceSync retries or reports a failure
 	if err := cl.ProduceSync(ctx, records...).FirstErr(); err != nil {
 		return nil, fmt.Errorf("%w: failed to mark the end of a compacted partition: %w", ErrIncomplete, err)
 	}

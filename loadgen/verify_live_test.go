@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"dyno/internal/simtest"
 	"dyno/loadgen"
 	"dyno/loadgen/internal/loadtest"
 )
@@ -25,7 +26,7 @@ func liveConfig(c *kfake.Cluster, records int64) loadgen.Config {
 	return cfg
 }
 
-func text(t *testing.T, r *loadgen.Result) string {
+func text(t testing.TB, r *loadgen.Result) string {
 	t.Helper()
 	var b strings.Builder
 	if err := r.WriteText(&b); err != nil {
@@ -35,12 +36,12 @@ func text(t *testing.T, r *loadgen.Result) string {
 }
 
 // deleteBelow simulates retention by deleting each partition's records below an offset; -1 deletes all records.
-func deleteBelow(t *testing.T, cfg loadgen.Config, offset int64) {
+func deleteBelow(t *simtest.T, cfg loadgen.Config, offset int64) {
 	offsets := kadm.Offsets{}
 	for p := range int32(4) {
 		offsets.AddOffset(cfg.Topic, p, offset, -1)
 	}
-	answers, err := kadm.NewClient(beside(t, cfg)).DeleteRecords(t.Context(), offsets)
+	answers, err := kadm.NewClient(loadtest.Client(t, cfg.Brokers)).DeleteRecords(t.Context(), offsets)
 	if err = errors.Join(err, answers.Error()); err != nil {
 		t.Error(err)
 	}
@@ -54,8 +55,7 @@ func TestLiveVerificationPrecedesRetention(t *testing.T) {
 		live      bool
 		consumers int
 	}{{true, 0}, {true, 3}, {false, 0}} {
-		t.Run(fmt.Sprint(c), func(t *testing.T) {
-			t.Parallel()
+		simtest.Parallel(t, fmt.Sprint(c), func(t *simtest.T) {
 			cfg, marks := loadtest.Records(loadtest.Cluster(t), 5_000), 0
 			cfg.VerifyLive, cfg.Consumers = c.live, c.consumers
 			cfg.Marked = func() {
@@ -80,7 +80,7 @@ func TestLiveVerificationPrecedesRetention(t *testing.T) {
 }
 
 // overtake holds all fetches back until every record of the load is acknowledged, and deletes records first.
-func overtake(t *testing.T, c *kfake.Cluster, cfg *loadgen.Config, below int64) {
+func overtake(t *simtest.T, c *kfake.Cluster, cfg *loadgen.Config, below int64) {
 	var acked atomic.Int64
 	var deleting sync.WaitGroup
 	t.Cleanup(deleting.Wait)
@@ -99,8 +99,7 @@ func overtake(t *testing.T, c *kfake.Cluster, cfg *loadgen.Config, below int64) 
 func TestOvertakenRecordsAreNotChecked(t *testing.T) {
 	t.Parallel()
 	for below, want := range map[int64]int64{100: 400, -1: 5_000} {
-		t.Run(fmt.Sprint(below), func(t *testing.T) {
-			t.Parallel()
+		simtest.Parallel(t, fmt.Sprint(below), func(t *simtest.T) {
 			c := loadtest.Cluster(t)
 			cfg := liveConfig(c, 5_000)
 			overtake(t, c, &cfg, below)
@@ -119,70 +118,79 @@ func TestOvertakenRecordsAreNotChecked(t *testing.T) {
 // record is missing than was deleted.
 func TestRetentionHidesNoLoss(t *testing.T) {
 	t.Parallel()
-	c := loadtest.Cluster(t)
-	cfg := liveConfig(c, 10_000)
-	tamperOnce(t, c, func(r []kmsg.Record) []kmsg.Record { return append(r[:1:1], r[2:]...) })
-	overtake(t, c, &cfg, -1)
-	if r := loadtest.Run(t, cfg); *r.Lost != 1 || *r.Unchecked != 9_999 || r.Violation() == "" {
-		t.Errorf("report:\n%s", text(t, r))
-	}
+	simtest.Run(t, func(t *simtest.T) {
+		c := loadtest.Cluster(t)
+		cfg := liveConfig(c, 10_000)
+		tamperOnce(t, c, func(r []kmsg.Record) []kmsg.Record { return append(r[:1:1], r[2:]...) })
+		overtake(t, c, &cfg, -1)
+		if r := loadtest.Run(t, cfg); *r.Lost != 1 || *r.Unchecked != 9_999 || r.Violation() == "" {
+			t.Errorf("report:\n%s", text(t, r))
+		}
+	})
 }
 
 // TestTruncationAfterReadingIsALoss has a partition end at offset 1,990 after the consumer has read 2,000 records.
 func TestTruncationAfterReadingIsALoss(t *testing.T) {
 	t.Parallel()
-	c := loadtest.Cluster(t, kfake.SeedTopics(1, "one"))
-	cfg, marks := liveConfig(c, 2_000), 0
-	resumed, resume := context.WithCancel(t.Context())
-	defer resume()
-	var end atomic.Int64
-	loadtest.Watch(c, kmsg.Fetch, func(r kmsg.Request) {
-		topics := r.(*kmsg.FetchRequest).Topics
-		if len(topics) > 0 && topics[0].Partitions[0].FetchOffset == 1_990 && end.CompareAndSwap(1_990, 2_000) {
-			resume()
+	simtest.Run(t, func(t *simtest.T) {
+		c := loadtest.Cluster(t, kfake.SeedTopics(1, "one"))
+		cfg, marks := liveConfig(c, 2_000), 0
+		resumed, resume := context.WithCancel(t.Context())
+		defer resume()
+		var end atomic.Int64
+		loadtest.Watch(c, kmsg.Fetch, func(r kmsg.Request) {
+			topics := r.(*kmsg.FetchRequest).Topics
+			if len(topics) > 0 && topics[0].Partitions[0].FetchOffset == 1_990 && end.CompareAndSwap(1_990, 2_000) {
+				resume()
+			}
+		})
+		cfg.Topic, cfg.Marked = "one", func() {
+			marks++
+			if marks == 2 {
+				end.Store(1_990)
+				loadtest.Ends(c, func(int32) int64 { return end.Load() })
+				c.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.Fetch}, Err: kerr.OffsetOutOfRange, Count: 1})
+				ctx, cancel := context.WithTimeout(resumed, time.Minute)
+				defer cancel()
+				<-ctx.Done()
+			}
+		}
+		if r := loadtest.Run(t, cfg); *r.Lost != 10 || *r.Unchecked != 0 ||
+			!strings.Contains(r.Violation(), "truncated") {
+			t.Errorf("report:\n%s", text(t, r))
 		}
 	})
-	cfg.Topic, cfg.Marked = "one", func() {
-		marks++
-		if marks == 2 {
-			end.Store(1_990)
-			loadtest.Ends(c, func(int32) int64 { return end.Load() })
-			c.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.Fetch}, Err: kerr.OffsetOutOfRange, Count: 1})
-			ctx, cancel := context.WithTimeout(resumed, time.Minute)
-			defer cancel()
-			<-ctx.Done()
-		}
-	}
-	if r := loadtest.Run(t, cfg); *r.Lost != 10 || *r.Unchecked != 0 || !strings.Contains(r.Violation(), "truncated") {
-		t.Errorf("report:\n%s", text(t, r))
-	}
 }
 
 // TestUnnoticedTruncationIsALoss has a partition end at offset 1,990 while its fetches return no error.
 func TestUnnoticedTruncationIsALoss(t *testing.T) {
 	t.Parallel()
-	c := loadtest.Cluster(t, kfake.SeedTopics(1, "one"))
-	cfg, marks := liveConfig(c, 2_000), 0
-	cfg.Topic, cfg.Marked = "one", func() {
-		marks++
-		if marks == 2 {
-			loadtest.Ends(c, func(int32) int64 { return 1_990 })
+	simtest.Run(t, func(t *simtest.T) {
+		c := loadtest.Cluster(t, kfake.SeedTopics(1, "one"))
+		cfg, marks := liveConfig(c, 2_000), 0
+		cfg.Topic, cfg.Marked = "one", func() {
+			marks++
+			if marks == 2 {
+				loadtest.Ends(c, func(int32) int64 { return 1_990 })
+			}
 		}
-	}
-	if r := loadtest.Run(t, cfg); *r.Lost != 10 || !strings.Contains(r.Violation(), "truncated") {
-		t.Errorf("report:\n%s", text(t, r))
-	}
+		if r := loadtest.Run(t, cfg); *r.Lost != 10 || !strings.Contains(r.Violation(), "truncated") {
+			t.Errorf("report:\n%s", text(t, r))
+		}
+	})
 }
 
 // TestStalledLiveConsumerVerifiesNothing: records that the consumer could not fetch are neither lost nor verified.
 func TestStalledLiveConsumerVerifiesNothing(t *testing.T) {
 	t.Parallel()
-	c := loadtest.Cluster(t)
-	cfg := liveConfig(c, 100)
-	cfg.DrainTimeout = 5 * time.Second // It also bounds the wait for the acknowledgements.
-	loadtest.Mute(c, kmsg.Fetch, 0)
-	r, err := loadgen.Run(t.Context(), cfg)
-	if !errors.Is(err, loadgen.ErrIncomplete) || r == nil || r.Lost != nil || r.Detail.Verification != nil {
-		t.Errorf("result %+v, error %v", r, err)
-	}
+	simtest.Run(t, func(t *simtest.T) {
+		c := loadtest.Cluster(t)
+		cfg := liveConfig(c, 100)
+		cfg.DrainTimeout = 5 * time.Second // It also bounds the wait for the acknowledgements.
+		loadtest.Mute(c, kmsg.Fetch, 0)
+		r, err := loadgen.Run(t.Context(), cfg)
+		if !errors.Is(err, loadgen.ErrIncomplete) || r == nil || r.Lost != nil || r.Detail.Verification != nil {
+			t.Errorf("result %+v, error %v", r, err)
+		}
+	})
 }

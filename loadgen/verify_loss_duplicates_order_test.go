@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"dyno/internal/simtest"
 	"dyno/loadgen/internal/client"
 	"dyno/loadgen/internal/proof"
 )
@@ -98,27 +99,29 @@ func TestSkippedOffsetsExcuseOnlyWhatFitsThere(t *testing.T) {
 // listed.
 func TestLateRecordsAreNoLoss(t *testing.T) {
 	t.Parallel()
-	c, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "t"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
-	s := newSession(Config{Brokers: c.ListenAddrs(), Topic: "t", Records: 100, VerifyLive: true, ProbeDuration: -1})
-	s.crew = newCrew(s, func() {})
-	defer s.close()
-	defer s.crew.close()
-	for _, step := range []func(context.Context) error{s.open, s.preflight, s.prepare, s.startConsumers, s.drive} {
-		if err := step(t.Context()); err != nil {
+	simtest.Run(t, func(t *simtest.T) {
+		c, err := kfake.NewCluster(kfake.ListenFn(t.ListenSlowly), kfake.NumBrokers(1), kfake.SeedTopics(1, "t"))
+		if err != nil {
 			t.Fatal(err)
 		}
-	}
-	if err := s.catchUp(t.Context(), []int64{100}, false); err != nil {
-		t.Fatal(err)
-	}
-	s.final = []int64{90}
-	if v, err := s.verify(t.Context()); err != nil || v.Read != 100 || v.Lost != 0 {
-		t.Errorf("got %+v, %v", v, err)
-	}
+		defer c.Close()
+		s := newSession(Config{Brokers: c.ListenAddrs(), Topic: "t", Records: 100, VerifyLive: true, ProbeDuration: -1})
+		s.crew = newCrew(s, func() {})
+		defer s.close()
+		defer s.crew.close()
+		for _, step := range []func(context.Context) error{s.open, s.preflight, s.prepare, s.startConsumers, s.drive} {
+			if err := step(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if err := s.catchUp(t.Context(), []int64{100}, false); err != nil {
+			t.Fatal(err)
+		}
+		s.final = []int64{90}
+		if v, err := s.verify(t.Context()); err != nil || v.Read != 100 || v.Lost != 0 {
+			t.Errorf("got %+v, %v", v, err)
+		}
+	})
 }
 
 // If a topic might be compacted, a record that left a hole in the offsets is unchecked. Any other missing record is

@@ -2,6 +2,7 @@
 package faultproxy
 
 import (
+	"context"
 	"encoding/binary"
 	"hash/crc32"
 	"io"
@@ -12,23 +13,28 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"dyno/internal/sleep"
 )
 
 // Fault may change the response of a broker, and returns how long the response is delayed. The calls are serialised.
 type Fault func(broker int32, response kmsg.Response) time.Duration
 
+// Listen opens the listener of a broker, as net.Listen does.
+type Listen func(network, address string) (net.Listener, error)
+
 // Option returns an option of one cluster that passes every response through a fault. The test must close the cluster.
-func Option(t testing.TB, fault Fault) kfake.Opt {
-	return Timed(t, fault, func(kmsg.Key, time.Duration) {})
+func Option(t testing.TB, listen Listen, fault Fault) kfake.Opt {
+	return Timed(t, listen, fault, func(kmsg.Key, time.Duration) {})
 }
 
 // Timed is like Option, but also reports how long each request has really taken, from its arrival until its response
 // leaves. A busy machine makes that longer than the fault's delay. The reports are serialised with the faults.
-func Timed(t testing.TB, fault Fault, took func(kmsg.Key, time.Duration)) kfake.Opt {
+func Timed(t testing.TB, listen Listen, fault Fault, took func(kmsg.Key, time.Duration)) kfake.Opt {
 	p, brokers := &proxy{fault: fault, took: took}, int32(0)
 	t.Cleanup(p.relays.Wait)
 	return kfake.ListenFn(func(network, address string) (net.Listener, error) {
-		l, err := new(net.ListenConfig).Listen(t.Context(), network, address)
+		l, err := listen(network, address)
 		brokers++
 		return &faultyListener{l, p, brokers - 1, t.Context().Done()}, err
 	})
@@ -71,16 +77,16 @@ func (l *faultyListener) Accept() (net.Conn, error) {
 	}
 	near, far := net.Pipe()
 	asked, out := make(chan request, inFlightMax), make(chan delayed, inFlightMax)
-	closed := make(chan struct{})
+	open, hangUp := context.WithCancel(context.Background())
 	l.relays.Go(func() {
 		select {
-		case <-closed:
+		case <-open.Done():
 		case <-l.done:
 		}
 		_, _ = client.Close(), near.Close()
 	})
 	l.relays.Go(func() {
-		defer close(closed)
+		defer hangUp()
 		for frame := readFrame(client); frame != nil; frame = readFrame(client) {
 			asked <- request{kmsg.Key(binary.BigEndian.Uint16(frame[4:])), int16(binary.BigEndian.Uint16(frame[6:])),
 				time.Now()}
@@ -98,13 +104,11 @@ func (l *faultyListener) Accept() (net.Conn, error) {
 	l.relays.Go(func() {
 		defer client.Close()
 		for d := range out {
-			select {
-			case <-time.After(time.Until(d.due)):
+			if sleep.For(open, time.Until(d.due)) {
 				l.mu.Lock()
 				l.took(d.key, time.Since(d.arrived))
 				l.mu.Unlock()
 				_, _ = client.Write(d.frame) // the reader notices a closed connection
-			case <-closed:
 			}
 		}
 	})

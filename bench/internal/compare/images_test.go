@@ -8,7 +8,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kfake"
@@ -19,15 +18,15 @@ import (
 	"dyno/bench/internal/conclusion"
 	"dyno/bench/internal/kube"
 	"dyno/bench/internal/labtest"
-	"dyno/bench/internal/machine"
 	"dyno/bench/internal/report/reporttest"
-	"dyno/internal/dialer"
+	"dyno/internal/memnet"
+	"dyno/internal/simtest"
 	"dyno/loadgen"
 )
 
 // fakeImages deploys one fake broker for each image on an in-memory network, and is also the only agent.
 type fakeImages struct {
-	network  kfake.VirtualNetwork
+	network  *memnet.Network
 	clusters []*kfake.Cluster
 	requests [2]atomic.Int64 // produce requests to A and to B
 
@@ -42,7 +41,7 @@ func (f *fakeImages) Start(ctx context.Context) (sides [2][]kube.Broker, _ error
 	_ = f.Stop(ctx)
 	f.starts++
 	for i := range sides {
-		c := kfake.MustCluster(kfake.ListenFn(f.network.Listen), kfake.Ports(10000+2*f.starts+i))
+		c := kfake.MustCluster(kfake.ListenFn(f.network.ListenOn), kfake.Ports(10000+2*f.starts+i))
 		c.ControlKey(int16(kmsg.Produce), func(kmsg.Request) (kmsg.Response, error, bool) {
 			f.requests[i].Add(1)
 			return nil, nil, false
@@ -93,13 +92,14 @@ func (f *fakeImages) run(ctx context.Context, cfg loadgen.Config) (*loadgen.Resu
 // restarts the brokers for each block, and passes after two blocks.
 func (f *fakeImages) compare(t *testing.T, brief bool) (v *conclusion.Verdict, dir string) {
 	opt := labtest.FakeLab(t, labtest.FakeGood)
-	probes, err := opt.Probe(t.TempDir())
-	opt.Probe = func(string) (machine.Probes, error) { return probes, err }
+	opt.Probe = labtest.FixedProbes
 	opt.Agents.Count, opt.Agents.Run, f.digest = 1, f.run, "sha256:"
 	compare.Deploy(t, f)
 	cfg := compare.Comparison{Request: compare.Request{Metric: "broker_cpu", Seed: 1, Clusters: &compare.Clusters{
 		Images: kube.Config{A: "old", B: "new", Nodes: 1}, Load: loadgen.Config{Rate: 20, Partitions: 1}}}}
 	cfg.Window, cfg.Limits.Step = time.Second, 1000*time.Hour // the machine's clocks do not follow the simulated clock
+	// Each run fills its buffers with random bytes. With the default size, that is most of the test's CPU time.
+	cfg.Clusters.Load.BufferedBytesMax = 64 << 10
 	if brief {
 		cfg.Looks, cfg.Judge = []int{48}, func(r gate.Rule, e *gate.Evidence) (*gate.Decision, error) {
 			d, err := afterBlocks(2, nil)(r, e)
@@ -109,9 +109,10 @@ func (f *fakeImages) compare(t *testing.T, brief bool) (v *conclusion.Verdict, d
 			return d, err
 		}
 	}
-	synctest.Test(t, func(t *testing.T) {
-		v, err = compare.Run(dialer.With(t.Context(), f.network.DialContext), opt, cfg)
-		time.Sleep(time.Minute) // lets the goroutines of the fake brokers end
+	var err error
+	simtest.Run(t, func(t *simtest.T) {
+		f.network = &t.Net
+		v, err = compare.Run(t.Context(), opt, cfg)
 	})
 	if err != nil || f.clusters != nil {
 		t.Fatalf("%v; %d clusters are left", err, len(f.clusters))

@@ -10,6 +10,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"dyno/internal/memnet"
 )
 
 // freezable is a connection whose requests get no answer once frozen is set.
@@ -35,8 +37,8 @@ func TestRequestTimeoutLeavesAFrozenBroker(t *testing.T) {
 
 func leaveFrozenBroker(t *testing.T) {
 	const timeout, pause = 2 * time.Second, 50 * time.Millisecond
-	var network kfake.VirtualNetwork
-	cluster, err := kfake.NewCluster(kfake.Ports(9092, 9093), kfake.ListenFn(network.Listen),
+	var network memnet.Network
+	cluster, err := kfake.NewCluster(kfake.Ports(9092, 9093), kfake.ListenFn(network.ListenOn),
 		kfake.SeedTopics(1, "t"))
 	if err != nil {
 		t.Fatal(err)

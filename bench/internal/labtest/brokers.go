@@ -359,6 +359,12 @@ func FakeLab(t *testing.T, way string) lab.Options {
 	return opt
 }
 
+// FixedProbes replaces the probe of a lab on the simulated clock, on which every operation would take no time.
+func FixedProbes(string) (machine.Probes, error) {
+	return machine.Probes{SyncGrowNs: 1e6, SyncFallocateNs: 1e6, SyncWrittenNs: 1e6, LoopbackNs: 1e4, CPULoopNs: 1e5},
+		nil
+}
+
 // probed holds the speed of the machine after the first successful probe.
 var probed atomic.Pointer[machine.Probes]
 

@@ -14,6 +14,7 @@ import (
 	"dyno/bench/internal/lab"
 	"dyno/bench/internal/limiteddisk"
 	"dyno/bench/internal/process"
+	"dyno/internal/memnet"
 
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -158,8 +159,8 @@ func TestFaultRefusalLastsUntilARetrySucceeds(t *testing.T) {
 
 func TestFaultProbesAreVerified(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var network kfake.VirtualNetwork
-		cluster, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.Ports(9092), kfake.ListenFn(network.Listen),
+		var network memnet.Network
+		cluster, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.Ports(9092), kfake.ListenFn(network.ListenOn),
 			kfake.SeedTopics(FaultPartitions, "probes"))
 		if err != nil {
 			t.Fatal(err)

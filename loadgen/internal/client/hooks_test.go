@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"dyno/internal/simtest"
 	"dyno/loadgen"
 	"dyno/loadgen/internal/loadtest"
 )
@@ -22,8 +23,7 @@ func TestRefusals(t *testing.T) {
 	for _, refusal := range []*kerr.Error{
 		kerr.NotEnoughReplicas, kerr.KafkaStorageError, kerr.NotEnoughReplicasAfterAppend, kerr.MessageTooLarge,
 	} {
-		t.Run(refusal.Message, func(t *testing.T) {
-			t.Parallel()
+		simtest.Parallel(t, refusal.Message, func(t *simtest.T) {
 			c := loadtest.Cluster(t)
 			c.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.Produce}, Err: refusal, Count: -1})
 			cfg := loadtest.Config(c)
@@ -46,19 +46,23 @@ func TestRefusals(t *testing.T) {
 // TestStorageErrors: a temporary disk failure during the load is reported as the bottleneck.
 func TestStorageErrors(t *testing.T) {
 	t.Parallel()
-	c := loadtest.Cluster(t)
-	asked := 0
-	c.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.Produce}, Partitions: []int32{0}, Err: kerr.KafkaStorageError, Count: 20,
-		When: func(kmsg.Request) bool {
-			asked++
-			return asked > 5
-		}})
-	cfg := loadtest.Records(c, 20_000)
-	cfg.RetryEvery = 20 * time.Millisecond
-	r := loadtest.RunClean(t, cfg)
-	if r.Saturated != loadgen.BottleneckDisk || !strings.Contains(fmt.Sprint(r.Detail.Errors), "KAFKA_STORAGE_ERROR") {
-		t.Errorf("saturated %s (%s), errors %v", r.Saturated, r.Detail.Why, r.Detail.Errors)
-	}
+	simtest.Run(t, func(t *simtest.T) {
+		c := loadtest.Cluster(t)
+		asked := 0
+		c.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.Produce}, Partitions: []int32{0}, Err: kerr.KafkaStorageError,
+			Count: 20,
+			When: func(kmsg.Request) bool {
+				asked++
+				return asked > 5
+			}})
+		cfg := loadtest.Records(c, 20_000)
+		cfg.RetryEvery = 20 * time.Millisecond
+		r := loadtest.RunClean(t, cfg)
+		if r.Saturated != loadgen.BottleneckDisk ||
+			!strings.Contains(fmt.Sprint(r.Detail.Errors), "KAFKA_STORAGE_ERROR") {
+			t.Errorf("saturated %s (%s), errors %v", r.Saturated, r.Detail.Why, r.Detail.Errors)
+		}
+	})
 }
 
 // quota makes a fake cluster throttle producers to bytesPerSecond. Like a broker, it responds immediately with a
@@ -99,12 +103,11 @@ func TestThrottled(t *testing.T) {
 	t.Parallel()
 	for mode, with := range map[string]func(*loadgen.Config){
 		"open": func(c *loadgen.Config) { c.Rate = 60 },
-		// Each record uses 400 ms of the quota, so that a client on a busy machine still exceeds it.
+		// Each record uses 400 ms of the quota.
 		"closed":     func(c *loadgen.Config) { c.ClosedLoop, c.Workload.Size.Fixed = 1, 100_000 },
 		"saturating": func(c *loadgen.Config) { c.BufferedBytesMax = 320_000 },
 	} {
-		t.Run(mode, func(t *testing.T) {
-			t.Parallel()
+		simtest.Parallel(t, mode, func(t *simtest.T) {
 			c := loadtest.Cluster(t)
 			quota(c, 250_000)
 			cfg := loadtest.Config(c)
@@ -130,38 +133,43 @@ func TestThrottled(t *testing.T) {
 // the EOF is not a misconfiguration.
 func TestHangUpOnReconnect(t *testing.T) {
 	t.Parallel()
-	c := loadtest.Cluster(t)
-	var produced, asked atomic.Int64
-	gone := errors.New("the broker went away")
-	loadtest.On(c, kmsg.Produce, func(kmsg.Request) (kmsg.Response, error, bool) {
-		n := produced.Add(1)
-		return nil, gone, 3 <= n && n <= 4
+	simtest.Run(t, func(t *simtest.T) {
+		c := loadtest.Cluster(t)
+		var produced, asked atomic.Int64
+		gone := errors.New("the broker went away")
+		loadtest.On(c, kmsg.Produce, func(kmsg.Request) (kmsg.Response, error, bool) {
+			n := produced.Add(1)
+			return nil, gone, 3 <= n && n <= 4
+		})
+		loadtest.On(c, kmsg.Metadata, func(kmsg.Request) (kmsg.Response, error, bool) {
+			// Close the connection on each of these requests. After the first, each is the first request on its
+			// connection.
+			return nil, gone, produced.Load() >= 3 && asked.Add(1) <= 3
+		})
+		cfg := loadtest.Records(c, 20_000)
+		cfg.Producers, cfg.RetryEvery = 1, 10*time.Millisecond
+		cfg.Acks = loadgen.AcksLeader // without idempotence the client gives up sooner
+		r := loadtest.Run(t, cfg)
+		if asked.Load() <= 3 {
+			t.Fatalf("%d metadata requests: the client did not reconnect", asked.Load())
+		}
+		if r.Failed+r.Unknown != 0 || r.Acked != 20_000 || r.Violation() != "" {
+			t.Errorf("%d acked, %d failed, %d unknown: %v", r.Acked, r.Failed, r.Unknown, r.Detail.Errors)
+		}
 	})
-	loadtest.On(c, kmsg.Metadata, func(kmsg.Request) (kmsg.Response, error, bool) {
-		// Close the connection on each of these requests. After the first, each is the first request on its connection.
-		return nil, gone, produced.Load() >= 3 && asked.Add(1) <= 3
-	})
-	cfg := loadtest.Records(c, 20_000)
-	cfg.Producers, cfg.RetryEvery = 1, 10*time.Millisecond
-	cfg.Acks = loadgen.AcksLeader // without idempotence the client gives up sooner
-	r := loadtest.Run(t, cfg)
-	if asked.Load() <= 3 {
-		t.Fatalf("%d metadata requests: the client did not reconnect", asked.Load())
-	}
-	if r.Failed+r.Unknown != 0 || r.Acked != 20_000 || r.Violation() != "" {
-		t.Errorf("%d acked, %d failed, %d unknown: %v", r.Acked, r.Failed, r.Unknown, r.Detail.Errors)
-	}
 }
 
 // A rejected batch is retried after Config.RetryEvery. The client's default of at most one metadata refresh every five
 // seconds would look like an outage.
 func TestRetryEvery(t *testing.T) {
 	t.Parallel()
-	c := loadtest.Cluster(t)
-	c.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.Produce}, Err: kerr.NotLeaderForPartition, Count: 3})
-	cfg := loadtest.Records(c, 10)
-	cfg.Producers, cfg.Rate, cfg.RetryEvery = 1, 1_000, 20*time.Millisecond
-	if r := loadtest.RunClean(t, cfg); time.Duration(r.Response.Max) > 2*time.Second {
-		t.Errorf("three refusals cost %v", time.Duration(r.Response.Max))
-	}
+	simtest.Run(t, func(t *simtest.T) {
+		c := loadtest.Cluster(t)
+		c.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.Produce}, Err: kerr.NotLeaderForPartition, Count: 3})
+		cfg := loadtest.Records(c, 10)
+		cfg.Producers, cfg.Rate, cfg.RetryEvery = 1, 1_000, 20*time.Millisecond
+		if r := loadtest.RunClean(t, cfg); time.Duration(r.Response.Max) > 2*time.Second {
+			t.Errorf("three refusals cost %v", time.Duration(r.Response.Max))
+		}
+	})
 }

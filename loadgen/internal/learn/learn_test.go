@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"go.uber.org/goleak"
 
+	"dyno/internal/simtest"
 	"dyno/loadgen/internal/shape"
 )
 
@@ -88,11 +89,12 @@ func TestFitKeys(t *testing.T) {
 }
 
 // connect returns a fake cluster with the topic t, and a client that writes to it.
-func connect(t *testing.T, opts ...kgo.Opt) (*kfake.Cluster, *kgo.Client) {
-	cluster, err := kfake.NewCluster(kfake.NumBrokers(2), kfake.SeedTopics(1, "t"))
+func connect(t *simtest.T, opts ...kgo.Opt) (*kfake.Cluster, *kgo.Client) {
+	cluster, err := kfake.NewCluster(kfake.ListenFn(t.ListenSlowly), kfake.NumBrokers(2), kfake.SeedTopics(1, "t"))
 	must(t, err)
 	t.Cleanup(cluster.Close)
-	cl, err := kgo.NewClient(append(opts, kgo.SeedBrokers(cluster.ListenAddrs()...), kgo.DefaultProduceTopic("t"))...)
+	cl, err := kgo.NewClient(append(opts, kgo.SeedBrokers(cluster.ListenAddrs()...), kgo.Dialer(t.Net.DialContext),
+		kgo.DefaultProduceTopic("t"))...)
 	must(t, err)
 	t.Cleanup(cl.Close)
 	return cluster, cl
@@ -108,7 +110,7 @@ func testOptions() Options {
 		}}
 }
 
-func produce(t *testing.T, cl *kgo.Client, from time.Time) {
+func produce(t testing.TB, cl *kgo.Client, from time.Time) {
 	var records []*kgo.Record
 	for i := range 100 {
 		records = append(records, &kgo.Record{Value: []byte("v"), Timestamp: from.Add(time.Duration(i) * time.Second)})
@@ -118,27 +120,31 @@ func produce(t *testing.T, cl *kgo.Client, from time.Time) {
 
 // A backfill writes old timestamps, which say nothing about its rate.
 func TestOldTimestampsInATopicThatGrows(t *testing.T) {
-	_, cl := connect(t)
-	o, old := testOptions(), time.Now().AddDate(-5, 0, 0)
-	produce(t, cl, old)
-	o.Progress = func(float64, int64) { produce(t, cl, old) }
-	r, err := Run(t.Context(), cl, o)
-	must(t, err)
-	text := strings.Join(strings.Fields(r.Summary), " ")
-	if !strings.Contains(text, "although records are arriving, so the rate is the growth of the end offsets") {
-		t.Error(r.Summary)
-	}
+	simtest.Run(t, func(t *simtest.T) {
+		_, cl := connect(t)
+		o, old := testOptions(), time.Now().AddDate(-5, 0, 0)
+		produce(t, cl, old)
+		o.Progress = func(float64, int64) { produce(t, cl, old) }
+		r, err := Run(t.Context(), cl, o)
+		must(t, err)
+		text := strings.Join(strings.Fields(r.Summary), " ")
+		if !strings.Contains(text, "although records are arriving, so the rate is the growth of the end offsets") {
+			t.Error(r.Summary)
+		}
+	})
 }
 
 func TestLeaderChanges(t *testing.T) {
-	cluster, cl := connect(t)
-	produce(t, cl, time.Now().Add(-2*time.Minute))
-	o, other := testOptions(), 1-cluster.LeaderFor("t", 0)
-	o.Progress = func(float64, int64) { must(t, cluster.MoveTopicPartition("t", 0, other)) }
-	r, err := Run(t.Context(), cl, o)
-	if must(t, err); strings.Contains(r.Summary, "places") {
-		t.Error(r.Summary)
-	}
+	simtest.Run(t, func(t *simtest.T) {
+		cluster, cl := connect(t)
+		produce(t, cl, time.Now().Add(-2*time.Minute))
+		o, other := testOptions(), 1-cluster.LeaderFor("t", 0)
+		o.Progress = func(float64, int64) { must(t, cluster.MoveTopicPartition("t", 0, other)) }
+		r, err := Run(t.Context(), cl, o)
+		if must(t, err); strings.Contains(r.Summary, "places") {
+			t.Error(r.Summary)
+		}
+	})
 }
 
 // encodeBatch returns a batch that claims to hold one record.

@@ -4,19 +4,30 @@ package loadtest
 
 import (
 	"context"
-	"fmt"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kfake"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
-	"golang.org/x/sys/unix"
 
+	"dyno/internal/simtest"
 	"dyno/loadgen"
 )
 
-// Cluster starts a fake cluster with one topic, which is named "t" and has 4 partitions.
-func Cluster(t testing.TB, opts ...kfake.Opt) *kfake.Cluster {
+// Cluster starts a fake cluster on the test's network, with one topic, which is named "t" and has 4 partitions.
+func Cluster(t *simtest.T, opts ...kfake.Opt) *kfake.Cluster {
+	t.Helper()
+	return start(t, append([]kfake.Opt{kfake.ListenFn(t.ListenSlowly)}, opts...))
+}
+
+// LoopbackCluster is like Cluster, but listens on a real socket.
+func LoopbackCluster(t testing.TB) *kfake.Cluster {
+	t.Helper()
+	return start(t, nil)
+}
+
+func start(t testing.TB, opts []kfake.Opt) *kfake.Cluster {
 	t.Helper()
 	c, err := kfake.NewCluster(append([]kfake.Opt{kfake.NumBrokers(1), kfake.SeedTopics(4, "t")}, opts...)...)
 	if err != nil {
@@ -45,7 +56,7 @@ func Records(c *kfake.Cluster, n int64) loadgen.Config {
 // Run runs the load generator and fails the test on an error.
 func Run(t testing.TB, cfg loadgen.Config) *loadgen.Result {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	r, err := loadgen.Run(ctx, cfg)
 	if err != nil {
@@ -120,20 +131,13 @@ func Ends(c *kfake.Cluster, end func(partition int32) int64) {
 	})
 }
 
-// Refusing returns an address that refuses connections until the test ends.
-func Refusing(t testing.TB) string {
+// Client returns a client of the brokers that is independent of the load generator.
+func Client(t *simtest.T, brokers []string, opts ...kgo.Opt) *kgo.Client {
 	t.Helper()
-	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
+	cl, err := kgo.NewClient(append(opts, kgo.SeedBrokers(brokers...), kgo.Dialer(t.Net.DialContext))...)
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = unix.Close(fd) })
-	if err := unix.Bind(fd, &unix.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}}); err != nil {
-		t.Fatal(err)
-	}
-	bound, err := unix.Getsockname(fd)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return fmt.Sprintf("127.0.0.1:%d", bound.(*unix.SockaddrInet4).Port)
+	t.Cleanup(cl.Close)
+	return cl
 }

@@ -14,13 +14,14 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kfake"
 
+	"dyno/internal/simtest"
 	"dyno/loadgen"
 	"dyno/loadgen/internal/loadtest"
 	"dyno/loadgen/internal/login"
 )
 
 // repack packs and unpacks the settings, and checks that the unpacked settings reveal no secret.
-func repack(t *testing.T, trust login.TLS, who login.SASL) (login.TLS, login.SASL) {
+func repack(t testing.TB, trust login.TLS, who login.SASL) (login.TLS, login.SASL) {
 	t.Helper()
 	packed, err := login.Pack(trust, who)
 	if err != nil {
@@ -47,7 +48,7 @@ func repack(t *testing.T, trust login.TLS, who login.SASL) (login.TLS, login.SAS
 	return trust, who
 }
 
-func remove(t *testing.T, paths ...string) {
+func remove(t testing.TB, paths ...string) {
 	t.Helper()
 	for _, path := range paths {
 		if err := os.Remove(path); err != nil {
@@ -57,28 +58,30 @@ func remove(t *testing.T, paths ...string) {
 }
 
 func TestPack(t *testing.T) {
-	cert, key := certificate(t)
-	server := serverTLS(t, cert, key)
-	server.ClientCAs, server.ClientAuth = server.RootCAs, tls.RequireAndVerifyClientCert
-	c := loadtest.Cluster(t, kfake.TLS(server), kfake.EnableSASL(), kfake.Superuser("PLAIN", "ann", "s3cret"))
-	t.Setenv("TEST_PASSWORD", "s3cret")
-	pass, properties := file(t, "pass", "s3cret\n"), file(t, "client.properties", "sasl.password=s3cret\n")
-	var unpacked []loadgen.Config
-	for _, location := range []string{pass, "env:TEST_PASSWORD", "properties:" + properties} {
-		cfg := loadtest.Records(c, 10)
-		cfg.TLS, cfg.SASL = repack(t, login.TLS{CA: cert, Cert: cert, Key: key},
-			login.SASL{Mechanism: login.Plain, User: "ann", PassFile: location})
-		unpacked = append(unpacked, cfg)
-	}
-	remove(t, cert, key, pass, properties)
-	t.Setenv("TEST_PASSWORD", "")
-	for _, cfg := range unpacked {
-		cfg.TLS, cfg.SASL = repack(t, cfg.TLS, cfg.SASL)
-		passes(t, cfg)
-	}
-	if trust, who := repack(t, login.TLS{}, login.SASL{}); trust.On() || who != (login.SASL{}) {
-		t.Errorf("empty settings became %v and %v", trust, who)
-	}
+	simtest.Run(t, func(t *simtest.T) {
+		cert, key := certificate(t)
+		server := serverTLS(t, cert, key)
+		server.ClientCAs, server.ClientAuth = server.RootCAs, tls.RequireAndVerifyClientCert
+		c := loadtest.Cluster(t, kfake.TLS(server), kfake.EnableSASL(), kfake.Superuser("PLAIN", "ann", "s3cret"))
+		t.Setenv("TEST_PASSWORD", "s3cret")
+		pass, properties := file(t, "pass", "s3cret\n"), file(t, "client.properties", "sasl.password=s3cret\n")
+		var unpacked []loadgen.Config
+		for _, location := range []string{pass, "env:TEST_PASSWORD", "properties:" + properties} {
+			cfg := loadtest.Records(c, 10)
+			cfg.TLS, cfg.SASL = repack(t, login.TLS{CA: cert, Cert: cert, Key: key},
+				login.SASL{Mechanism: login.Plain, User: "ann", PassFile: location})
+			unpacked = append(unpacked, cfg)
+		}
+		remove(t, cert, key, pass, properties)
+		t.Setenv("TEST_PASSWORD", "")
+		for _, cfg := range unpacked {
+			cfg.TLS, cfg.SASL = repack(t, cfg.TLS, cfg.SASL)
+			passes(t, cfg)
+		}
+		if trust, who := repack(t, login.TLS{}, login.SASL{}); trust.On() || who != (login.SASL{}) {
+			t.Errorf("empty settings became %v and %v", trust, who)
+		}
+	})
 }
 
 // The process that unpacks the settings fetches its own tokens.

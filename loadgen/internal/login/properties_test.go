@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kfake"
 
+	"dyno/internal/simtest"
 	"dyno/loadgen"
 	"dyno/loadgen/internal/loadtest"
 )
@@ -17,11 +18,12 @@ import (
 // Properties files in the formats of Kafka's tools, Confluent Cloud and librdkafka are enough to log in.
 func TestClientProperties(t *testing.T) {
 	t.Parallel()
-	cert, key := certificate(t)
-	c := loadtest.Cluster(t, kfake.TLS(serverTLS(t, cert, key)), kfake.EnableSASL(),
-		kfake.Superuser("PLAIN", "ann", `s3cret"='\ü`), kfake.Superuser("SCRAM-SHA-512", "bob", "s3cret;"))
-	for what, text := range map[string]string{
-		"Java": `# for all tools
+	simtest.Run(t, func(t *simtest.T) {
+		cert, key := certificate(t)
+		c := loadtest.Cluster(t, kfake.TLS(serverTLS(t, cert, key)), kfake.EnableSASL(),
+			kfake.Superuser("PLAIN", "ann", `s3cret"='\ü`), kfake.Superuser("SCRAM-SHA-512", "bob", "s3cret;"))
+		for what, text := range map[string]string{
+			"Java": `# for all tools
 bootstrap.servers = a:1, ` + c.ListenAddrs()[0] + `
 security.protocol=SASL_SSL
 sasl.mechanism=PLAIN
@@ -31,44 +33,47 @@ ssl.truststore.location=` + cert + `
 ssl.truststore.type=PEM
 acks=${nothing}
 `,
-		"librdkafka": "\ufeffmetadata.broker.list=a:1," + c.ListenAddrs()[0] + `
+			"librdkafka": "\ufeffmetadata.broker.list=a:1," + c.ListenAddrs()[0] + `
 security.protocol=sasl_ssl
 sasl.mechanisms=SCRAM-SHA-512
 sasl.username=bob
 sasl.password=s3cret;
 ssl.ca.location=` + cert + "\n",
-	} {
-		cfg := loadtest.Records(c, 100)
-		brokers, trust, who, err := loadgen.ReadClientProperties(file(t, "client.properties", text))
-		if want := []string{"a:1", c.ListenAddrs()[0]}; err != nil || !slices.Equal(brokers, want) {
-			t.Errorf("%s: %v, %v", what, brokers, err)
-			continue
+		} {
+			cfg := loadtest.Records(c, 100)
+			brokers, trust, who, err := loadgen.ReadClientProperties(file(t, "client.properties", text))
+			if want := []string{"a:1", c.ListenAddrs()[0]}; err != nil || !slices.Equal(brokers, want) {
+				t.Errorf("%s: %v, %v", what, brokers, err)
+				continue
+			}
+			cfg.TLS, cfg.SASL = trust, who
+			passes(t, cfg)
 		}
-		cfg.TLS, cfg.SASL = trust, who
-		passes(t, cfg)
-	}
+	})
 }
 
 func TestClientPropertiesOAuth(t *testing.T) {
 	t.Parallel()
 	at, given := endpoint(t, 3600)
-	c, _ := bearer(t, func() string { return "s3cret-1" })
-	cfg := loadtest.Records(c, 100)
-	var err error
-	_, cfg.TLS, cfg.SASL,
-		err = loadgen.ReadClientProperties(file(t, "client.properties", `security.protocol=SASL_PLAINTEXT
+	simtest.Run(t, func(t *simtest.T) {
+		c, _ := bearer(t, func() string { return "s3cret-1" })
+		cfg := loadtest.Records(c, 100)
+		var err error
+		_, cfg.TLS, cfg.SASL,
+			err = loadgen.ReadClientProperties(file(t, "client.properties", `security.protocol=SASL_PLAINTEXT
 sasl.mechanism=OAUTHBEARER
 sasl.oauthbearer.token.endpoint.url=`+at+`/token
 sasl.jaas.config=org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required clientId="ann" \
   clientSecret="s3cret/+" scope="kafka all" extension_logicalCluster="lkc-1";
 `))
-	if err != nil {
-		t.Fatal(err)
-	}
-	passes(t, cfg)
-	if given.Load() != 1 {
-		t.Errorf("%d tokens", given.Load())
-	}
+		if err != nil {
+			t.Fatal(err)
+		}
+		passes(t, cfg)
+		if given.Load() != 1 {
+			t.Errorf("%d tokens", given.Load())
+		}
+	})
 }
 
 // says reports whether err contains cause and no secret.

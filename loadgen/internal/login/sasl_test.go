@@ -23,6 +23,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"go.uber.org/goleak"
 
+	"dyno/internal/simtest"
 	"dyno/loadgen"
 	"dyno/loadgen/internal/loadtest"
 )
@@ -30,7 +31,7 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // file writes a temporary file and returns its path.
-func file(t *testing.T, name, text string) string {
+func file(t testing.TB, name, text string) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), name)
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
@@ -43,7 +44,7 @@ func file(t *testing.T, name, text string) string {
 type judge func(first []byte) (answer []byte, refused error)
 
 // broker starts a fake cluster that requires a mechanism that kfake lacks, and counts successful logins.
-func broker(t *testing.T, mechanism string, judge judge, opts ...kfake.Opt) (*kfake.Cluster, *atomic.Int32) {
+func broker(t *simtest.T, mechanism string, judge judge, opts ...kfake.Opt) (*kfake.Cluster, *atomic.Int32) {
 	t.Helper()
 	c, logins := loadtest.Cluster(t, opts...), new(atomic.Int32)
 	loadtest.On(c, kmsg.SASLHandshake, func(r kmsg.Request) (kmsg.Response, error, bool) {
@@ -72,7 +73,7 @@ func broker(t *testing.T, mechanism string, judge judge, opts ...kfake.Opt) (*kf
 
 // bearer starts a cluster that accepts the token that good returns, with an extension, and rejects other tokens as in
 // RFC 7628.
-func bearer(t *testing.T, good func() string) (*kfake.Cluster, *atomic.Int32) {
+func bearer(t *simtest.T, good func() string) (*kfake.Cluster, *atomic.Int32) {
 	return broker(t, "OAUTHBEARER", func(first []byte) ([]byte, error) {
 		if string(first) == "n,,\x01auth=Bearer "+good()+"\x01logicalCluster=lkc-1\x01\x01" {
 			return nil, nil
@@ -82,7 +83,7 @@ func bearer(t *testing.T, good func() string) (*kfake.Cluster, *atomic.Int32) {
 }
 
 // fails runs a load that must fail quickly with the given cause, and checks that the error contains no secret.
-func fails(t *testing.T, cfg loadgen.Config, want error, cause string) {
+func fails(t testing.TB, cfg loadgen.Config, want error, cause string) {
 	t.Helper()
 	cfg.ConnectTimeout = 20 * time.Second
 	begun := time.Now()
@@ -96,7 +97,7 @@ func fails(t *testing.T, cfg loadgen.Config, want error, cause string) {
 }
 
 // passes runs a load and checks that its result contains no secret.
-func passes(t *testing.T, cfg loadgen.Config) {
+func passes(t testing.TB, cfg loadgen.Config) {
 	t.Helper()
 	r := loadtest.RunClean(t, cfg)
 	var out bytes.Buffer
@@ -110,24 +111,27 @@ func passes(t *testing.T, cfg loadgen.Config) {
 }
 
 func TestToken(t *testing.T) {
-	c, logins := bearer(t, func() string { return "s3cret-1" })
-	cfg := loadtest.Records(c, 100)
-	cfg.SASL = loadgen.SASLConfig{Mechanism: "OAUTHBEARER", Extensions: "logicalCluster=lkc-1"}
-	cfg.SASL.PassFile = file(t, "token", "s3cret-1\n")
-	passes(t, cfg)
-	t.Setenv("TEST_TOKEN", "s3cret-1")
-	cfg.SASL.PassFile = "env:TEST_TOKEN"
-	passes(t, cfg)
-	if logins.Load() == 0 {
-		t.Error("nobody logged in")
-	}
-	t.Setenv("TEST_TOKEN", "s3cret-2")
-	fails(t, cfg, loadgen.ErrUnreachable, "a broker rejected the token: invalid_token")
-	cfg.SASL.PassFile = "env:TEST_NO_TOKEN"
-	fails(t, cfg, loadgen.ErrUsage, "empty or not set")
+	simtest.Run(t, func(t *simtest.T) {
+		c, logins := bearer(t, func() string { return "s3cret-1" })
+		cfg := loadtest.Records(c, 100)
+		cfg.SASL = loadgen.SASLConfig{Mechanism: "OAUTHBEARER", Extensions: "logicalCluster=lkc-1"}
+		cfg.SASL.PassFile = file(t, "token", "s3cret-1\n")
+		passes(t, cfg)
+		t.Setenv("TEST_TOKEN", "s3cret-1")
+		cfg.SASL.PassFile = "env:TEST_TOKEN"
+		passes(t, cfg)
+		if logins.Load() == 0 {
+			t.Error("nobody logged in")
+		}
+		t.Setenv("TEST_TOKEN", "s3cret-2")
+		fails(t, cfg, loadgen.ErrUnreachable, "a broker rejected the token: invalid_token")
+		cfg.SASL.PassFile = "env:TEST_NO_TOKEN"
+		fails(t, cfg, loadgen.ErrUsage, "empty or not set")
+	})
 }
 
-// endpoint starts a token endpoint that issues numbered tokens to a client with the right secret.
+// endpoint starts a token endpoint that issues numbered tokens to a client with the right secret. The endpoint
+// listens on a real socket, so it must start outside a bubble. The simulated clock stands still during its requests.
 func endpoint(t *testing.T, life int) (at string, given *atomic.Int32) {
 	given = new(atomic.Int32)
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -154,27 +158,29 @@ func TestTokenEndpoint(t *testing.T) {
 	secret := file(t, "secret", "s3cret/+")
 	for life, fresh := range map[int]bool{3600: false, 5: true} {
 		at, given := endpoint(t, life)
-		c, logins := bearer(t, func() string { return fmt.Sprintf("s3cret-%d", given.Load()) })
-		cfg := loadtest.Records(c, 100)
-		cfg.Producers = 1
-		cfg.SASL = loadgen.SASLConfig{Mechanism: "OAUTHBEARER", User: "ann", PassFile: secret,
-			TokenURL: at + "/token", Scope: "kafka all", Extensions: "logicalCluster=lkc-1"}
-		if fresh { // with concurrent logins, a client may present an older token
-			loadtest.Run(t, cfg)
-		} else {
-			passes(t, cfg)
-		}
-		if n := given.Load(); logins.Load() < 2 || (n > 1) != fresh {
-			t.Errorf("tokens that live %d s: %d were given for %d logins", life, n, logins.Load())
-		}
-		cfg.SASL.TokenURL = at + "/moved"
-		before := given.Load()
-		fails(t, cfg, loadgen.ErrUnreachable, "redirects are not followed")
-		cfg.SASL.TokenURL, cfg.SASL.PassFile = at+"/token", file(t, "secret", "s3cret-wrong")
-		fails(t, cfg, loadgen.ErrUnreachable, `/token: invalid_client: "no such\nclient"`)
-		if given.Load() != before {
-			t.Error("a token was issued despite the error")
-		}
+		simtest.Run(t, func(t *simtest.T) {
+			c, logins := bearer(t, func() string { return fmt.Sprintf("s3cret-%d", given.Load()) })
+			cfg := loadtest.Records(c, 100)
+			cfg.Producers = 1
+			cfg.SASL = loadgen.SASLConfig{Mechanism: "OAUTHBEARER", User: "ann", PassFile: secret,
+				TokenURL: at + "/token", Scope: "kafka all", Extensions: "logicalCluster=lkc-1"}
+			if fresh { // with concurrent logins, a client may present an older token
+				loadtest.Run(t, cfg)
+			} else {
+				passes(t, cfg)
+			}
+			if n := given.Load(); logins.Load() < 2 || (n > 1) != fresh {
+				t.Errorf("tokens that live %d s: %d were given for %d logins", life, n, logins.Load())
+			}
+			cfg.SASL.TokenURL = at + "/moved"
+			before := given.Load()
+			fails(t, cfg, loadgen.ErrUnreachable, "redirects are not followed")
+			cfg.SASL.TokenURL, cfg.SASL.PassFile = at+"/token", file(t, "secret", "s3cret-wrong")
+			fails(t, cfg, loadgen.ErrUnreachable, `/token: invalid_client: "no such\nclient"`)
+			if given.Load() != before {
+				t.Error("a token was issued despite the error")
+			}
+		})
 	}
 }
 
@@ -202,34 +208,35 @@ func signature(sent map[string]string, secret string) string {
 }
 
 func TestAWSKeys(t *testing.T) {
-	for _, name := range []string{"AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN",
-		"AWS_PROFILE", "AWS_REGION", "AWS_DEFAULT_REGION"} {
-		t.Setenv(name, "")
-	}
-	me, err := os.Hostname()
-	if err != nil {
-		t.Fatal(err)
-	}
-	cert, key := certificate(t)
-	c, logins := broker(t, "AWS_MSK_IAM", func(first []byte) ([]byte, error) {
-		var sent map[string]string
-		if err := json.Unmarshal(first, &sent); err != nil {
-			return nil, err
+	simtest.Run(t, func(t *simtest.T) {
+		for _, name := range []string{"AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN",
+			"AWS_PROFILE", "AWS_REGION", "AWS_DEFAULT_REGION"} {
+			t.Setenv(name, "")
 		}
-		if strings.Contains(string(first), me) {
-			t.Error("the host name was sent to the broker")
+		me, err := os.Hostname()
+		if err != nil {
+			t.Fatal(err)
 		}
-		id, _, _ := strings.Cut(sent["x-amz-credential"], "/")
-		if sent["x-amz-signature"] != signature(sent, "s3cret-"+id) || sent["x-amz-security-token"] != "of "+id {
-			return nil, errors.New("access denied")
-		}
-		return []byte(`{"version":"2020_10_22"}`), nil
-	}, kfake.TLS(serverTLS(t, cert, key)))
-	cfg := loadtest.Records(c, 100)
-	cfg.SASL = loadgen.SASLConfig{Mechanism: "AWS_MSK_IAM"}
-	fails(t, cfg, loadgen.ErrUsage, "requires TLS")
-	cfg.TLS.CA = cert
-	shared := file(t, "credentials", `# of two
+		cert, key := certificate(t)
+		c, logins := broker(t, "AWS_MSK_IAM", func(first []byte) ([]byte, error) {
+			var sent map[string]string
+			if err := json.Unmarshal(first, &sent); err != nil {
+				return nil, err
+			}
+			if strings.Contains(string(first), me) {
+				t.Error("the host name was sent to the broker")
+			}
+			id, _, _ := strings.Cut(sent["x-amz-credential"], "/")
+			if sent["x-amz-signature"] != signature(sent, "s3cret-"+id) || sent["x-amz-security-token"] != "of "+id {
+				return nil, errors.New("access denied")
+			}
+			return []byte(`{"version":"2020_10_22"}`), nil
+		}, kfake.TLS(serverTLS(t, cert, key)))
+		cfg := loadtest.Records(c, 100)
+		cfg.SASL = loadgen.SASLConfig{Mechanism: "AWS_MSK_IAM"}
+		fails(t, cfg, loadgen.ErrUsage, "requires TLS")
+		cfg.TLS.CA = cert
+		shared := file(t, "credentials", `# of two
 [default]
 aws_access_key_id=ONE
 aws_secret_access_key = s3cret-ONE
@@ -241,26 +248,27 @@ aws_session_token = of TWO
 [half]
 aws_access_key_id = TWO
 `)
-	t.Setenv("AWS_SHARED_CREDENTIALS_FILE", shared)
-	fails(t, cfg, loadgen.ErrUnreachable, "set AWS_REGION")
-	t.Setenv("AWS_REGION", "eu-west-1")
-	passes(t, cfg)
-	cfg.SASL.User = "other"
-	passes(t, cfg)
-	cfg.SASL.User = "half"
-	fails(t, cfg, loadgen.ErrUsage, `profile "half"`)
-	cfg.SASL.User, cfg.SASL.PassFile = "other", "s3cret"
-	fails(t, cfg, loadgen.ErrUsage, "cannot read the given AWS credentials file")
-	t.Setenv("AWS_SHARED_CREDENTIALS_FILE", filepath.Join(t.TempDir(), "none"))
-	cfg.SASL = loadgen.SASLConfig{Mechanism: "AWS_MSK_IAM"}
-	fails(t, cfg, loadgen.ErrUsage, "set AWS_ACCESS_KEY_ID and")
-	t.Setenv("AWS_ACCESS_KEY_ID", "SIX")
-	t.Setenv("AWS_SECRET_ACCESS_KEY", "s3cret-SIX")
-	t.Setenv("AWS_SESSION_TOKEN", "of SIX")
-	passes(t, cfg)
-	t.Setenv("AWS_SECRET_ACCESS_KEY", "s3cret-wrong")
-	fails(t, cfg, loadgen.ErrUnreachable, "access denied")
-	if logins.Load() == 0 {
-		t.Error("nobody logged in")
-	}
+		t.Setenv("AWS_SHARED_CREDENTIALS_FILE", shared)
+		fails(t, cfg, loadgen.ErrUnreachable, "set AWS_REGION")
+		t.Setenv("AWS_REGION", "eu-west-1")
+		passes(t, cfg)
+		cfg.SASL.User = "other"
+		passes(t, cfg)
+		cfg.SASL.User = "half"
+		fails(t, cfg, loadgen.ErrUsage, `profile "half"`)
+		cfg.SASL.User, cfg.SASL.PassFile = "other", "s3cret"
+		fails(t, cfg, loadgen.ErrUsage, "cannot read the given AWS credentials file")
+		t.Setenv("AWS_SHARED_CREDENTIALS_FILE", filepath.Join(t.TempDir(), "none"))
+		cfg.SASL = loadgen.SASLConfig{Mechanism: "AWS_MSK_IAM"}
+		fails(t, cfg, loadgen.ErrUsage, "set AWS_ACCESS_KEY_ID and")
+		t.Setenv("AWS_ACCESS_KEY_ID", "SIX")
+		t.Setenv("AWS_SECRET_ACCESS_KEY", "s3cret-SIX")
+		t.Setenv("AWS_SESSION_TOKEN", "of SIX")
+		passes(t, cfg)
+		t.Setenv("AWS_SECRET_ACCESS_KEY", "s3cret-wrong")
+		fails(t, cfg, loadgen.ErrUnreachable, "access denied")
+		if logins.Load() == 0 {
+			t.Error("nobody logged in")
+		}
+	})
 }

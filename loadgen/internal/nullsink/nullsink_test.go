@@ -14,7 +14,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // TestProbe: a run first measures the generator's capacity against the sink, and uses it to find the bottleneck.
 func TestProbe(t *testing.T) {
-	cfg := loadtest.Config(loadtest.Cluster(t))
+	cfg := loadtest.Config(loadtest.LoopbackCluster(t))
 	cfg.ProbeDuration, cfg.Rate = 200*time.Millisecond, 1_000
 	var phases []string
 	cfg.Progress = func(p loadgen.Progress) { phases = append(phases, p.Phase) }
