@@ -20,7 +20,7 @@ import (
 	"dyno/check/compat"
 	"dyno/engine"
 	"dyno/engine/ids"
-	"dyno/engine/transport/transporttest"
+	"dyno/internal/simtest"
 	"dyno/loadgen"
 	"dyno/wal/vfs"
 
@@ -32,18 +32,18 @@ import (
 
 // start starts a cluster on in-memory disks, with each node in its own site, and creates a topic with one partition. It
 // returns the nodes and a client.
-func start(t *testing.T, count int, changes ...func(*engine.Config)) ([]*engine.Node, *kgo.Client) {
+func start(t *simtest.T, count int, changes ...func(*engine.Config)) ([]*engine.Node, *kgo.Client) {
 	t.Helper()
 	var peers []engine.Peer
 	for i := range count {
-		peers = append(peers, engine.Peer{Node: ids.NodeID(i + 1), Raft: transporttest.FreeAddr(t)})
+		peers = append(peers, engine.Peer{Node: ids.NodeID(i + 1), Raft: t.FreeAddr()})
 	}
 	nodes := make([]*engine.Node, count)
 	var opening sync.WaitGroup
 	for i, peer := range peers {
 		opening.Go(func() { // Open blocks until a majority is running
 			cfg := engine.Config{
-				DataDir: "d", FS: vfs.NewMem(1), KafkaAddr: "127.0.0.1:0", AdminAddr: "127.0.0.1:0",
+				DataDir: "d", FS: vfs.NewMem(1), Network: &t.Net, KafkaAddr: "127.0.0.1:0", AdminAddr: "127.0.0.1:0",
 				WAL: engine.WALConfig{SegmentBytes: 2 << 20, BudgetBytes: 1 << 30}, Log: slog.New(slog.DiscardHandler),
 			}
 			if count > 1 {
@@ -72,7 +72,8 @@ func start(t *testing.T, count int, changes ...func(*engine.Config)) ([]*engine.
 		t.FailNow()
 	}
 	await(t, "the first node knows all nodes", func() bool { return len(nodes[0].ClusterStatus().Brokers) == count })
-	client, err := kgo.NewClient(kgo.SeedBrokers(nodes[0].KafkaAddr()), kgo.DefaultProduceTopic("t"))
+	client, err := kgo.NewClient(kgo.SeedBrokers(nodes[0].KafkaAddr()), kgo.Dialer(t.Net.DialContext),
+		kgo.DefaultProduceTopic("t"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -86,7 +87,7 @@ func start(t *testing.T, count int, changes ...func(*engine.Config)) ([]*engine.
 	return nodes, client
 }
 
-func await(t *testing.T, what string, done func() bool) {
+func await(t testing.TB, what string, done func() bool) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -116,11 +117,12 @@ var routes = []string{
 
 // TestRoutes checks the status code of every admin route.
 func TestRoutes(t *testing.T) {
-	nodes, _ := start(t, 1)
+	realClock := simtest.RealClock(t)
+	nodes, _ := start(realClock, 1)
 	var pages []string
 	for _, route := range routes {
 		method, path, _ := strings.Cut(route, " ")
-		status, _ := ask(t, method, "http://"+nodes[0].AdminAddr()+path)
+		status, _ := ask(realClock, method, "http://"+nodes[0].AdminAddr()+path)
 		pages = append(pages, fmt.Sprint(route, " ", status))
 	}
 	compat.Keeps(t, "routes.txt", pages)
@@ -136,42 +138,46 @@ var (
 // TestMetrics checks that the nodes still export every metric, with the same type and labels.
 func TestMetrics(t *testing.T) {
 	t.Parallel()
-	nodes, client := start(t, 3)
-	// An error code has no sample until it has occurred.
-	req := kmsg.NewPtrListOffsetsRequest()
-	absent := []kmsg.ListOffsetsRequestTopicPartition{{Partition: 9}}
-	req.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: "t", Partitions: absent}}
-	if _, err := client.SeedBrokers()[0].Request(t.Context(), req); err != nil {
-		t.Fatal(err)
-	}
-	client.Close() // likewise, a close reason has no sample until a connection is closed
-	variant, _ := start(t, 1, func(c *engine.Config) { c.Experiment.OnlyToMeasure, c.Experiment.Lock = true, "mutex" })
-	nodes = slices.Concat(nodes, variant)
-	var list []string
-	await(t, "a leader has measured the lag of its followers, and a connection is closed", func() bool {
-		for _, n := range nodes {
-			_, body := ask(t, http.MethodGet, "http://"+n.AdminAddr()+"/metrics")
-			for _, m := range metric.FindAllStringSubmatch(body, -1) {
-				list = append(list, m[1])
-			}
-			for _, sample := range labelled.FindAllString(body, -1) {
-				list = append(list, varying.ReplaceAllString(sample, "$1"))
-			}
+	simtest.Run(t, func(t *simtest.T) {
+		nodes, client := start(t, 3)
+		// An error code has no sample until it has occurred.
+		req := kmsg.NewPtrListOffsetsRequest()
+		absent := []kmsg.ListOffsetsRequestTopicPartition{{Partition: 9}}
+		req.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: "t", Partitions: absent}}
+		if _, err := client.SeedBrokers()[0].Request(t.Context(), req); err != nil {
+			t.Fatal(err)
 		}
-		return slices.Contains(list, "dyno_replica_lag_entries_max gauge") &&
-			slices.Contains(list, "dyno_kafka_connections_closed_total counter") &&
-			slices.Contains(list, "dyno_site_lag_entries_max gauge")
+		client.Close() // likewise, a close reason has no sample until a connection is closed
+		variant, _ := start(t, 1, func(c *engine.Config) {
+			c.Experiment.OnlyToMeasure, c.Experiment.Lock = true, "mutex"
+		})
+		nodes = slices.Concat(nodes, variant)
+		var list []string
+		await(t, "a leader has measured the lag of its followers, and a connection is closed", func() bool {
+			for _, n := range nodes {
+				_, body := ask(t, http.MethodGet, "http://"+n.AdminAddr()+"/metrics")
+				for _, m := range metric.FindAllStringSubmatch(body, -1) {
+					list = append(list, m[1])
+				}
+				for _, sample := range labelled.FindAllString(body, -1) {
+					list = append(list, varying.ReplaceAllString(sample, "$1"))
+				}
+			}
+			return slices.Contains(list, "dyno_replica_lag_entries_max gauge") &&
+				slices.Contains(list, "dyno_kafka_connections_closed_total counter") &&
+				slices.Contains(list, "dyno_site_lag_entries_max gauge")
+		})
+		compat.Keeps(t.T, "metrics.txt", list)
 	})
-	compat.Keeps(t, "metrics.txt", list)
 }
 
-func ask(t *testing.T, method, url string) (int, string) {
+func ask(t *simtest.T, method, url string) (int, string) {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), method, url, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	resp, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(req)
+	resp, err := (&http.Transport{DialContext: t.Net.DialContext, DisableKeepAlives: true}).RoundTrip(req)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -187,61 +193,65 @@ var sample = regexp.MustCompile(`(?m)^([a-z_]+)[{ ]`)
 
 // TestLoadFiles checks that a load still writes every output file, with all its metrics, columns and fields.
 func TestLoadFiles(t *testing.T) {
-	nodes, _ := start(t, 1)
-	r, err := loadgen.Run(t.Context(), loadgen.Config{
-		Brokers: []string{nodes[0].KafkaAddr()}, Topic: "load", Create: true, Partitions: 1, RF: 1,
-		Records: 100, Consumers: 1, Verify: true,
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	dir := t.TempDir()
-	if err := r.WriteDir(dir); err != nil {
-		t.Fatal(err)
-	}
-	files, err := os.ReadDir(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
-	var list []string
-	for _, f := range files {
-		list = append(list, f.Name())
-		text, err := os.ReadFile(filepath.Join(dir, f.Name()))
+	simtest.Run(t, func(t *simtest.T) {
+		nodes, _ := start(t, 1)
+		r, err := loadgen.Run(t.Context(), loadgen.Config{
+			Brokers: []string{nodes[0].KafkaAddr()}, Topic: "load", Create: true, Partitions: 1, RF: 1,
+			Records: 100, Consumers: 1, Verify: true, Capacity: 1e6,
+		})
 		if err != nil {
 			t.Fatal(err)
 		}
-		switch filepath.Ext(f.Name()) {
-		case ".prom":
-			for _, m := range sample.FindAllStringSubmatch(string(text), -1) {
-				list = append(list, f.Name()+": "+m[1])
+		dir := t.TempDir()
+		if err := r.WriteDir(dir); err != nil {
+			t.Fatal(err)
+		}
+		files, err := os.ReadDir(dir)
+		if err != nil {
+			t.Fatal(err)
+		}
+		var list []string
+		for _, f := range files {
+			list = append(list, f.Name())
+			text, err := os.ReadFile(filepath.Join(dir, f.Name()))
+			if err != nil {
+				t.Fatal(err)
 			}
-		case ".csv":
-			head, _, _ := strings.Cut(string(text), "\n")
-			for column := range strings.SplitSeq(head, ",") {
-				list = append(list, f.Name()+": "+column)
-			}
-		case ".jsonl":
-			for lines := json.NewDecoder(bytes.NewReader(text)); lines.More(); {
-				var line any
-				if err := lines.Decode(&line); err != nil {
-					t.Fatal(err)
+			switch filepath.Ext(f.Name()) {
+			case ".prom":
+				for _, m := range sample.FindAllStringSubmatch(string(text), -1) {
+					list = append(list, f.Name()+": "+m[1])
 				}
-				list = append(list, compat.Fields(f.Name(), line)...)
+			case ".csv":
+				head, _, _ := strings.Cut(string(text), "\n")
+				for column := range strings.SplitSeq(head, ",") {
+					list = append(list, f.Name()+": "+column)
+				}
+			case ".jsonl":
+				for lines := json.NewDecoder(bytes.NewReader(text)); lines.More(); {
+					var line any
+					if err := lines.Decode(&line); err != nil {
+						t.Fatal(err)
+					}
+					list = append(list, compat.Fields(f.Name(), line)...)
+				}
 			}
 		}
-	}
-	compat.Keeps(t, "load.txt", list)
+		compat.Keeps(t.T, "load.txt", list)
+	})
 }
 
 // TestKafka checks that every version of every Kafka API is still supported, and that every broker, topic and group
 // config keeps its name and default.
 func TestKafka(t *testing.T) {
-	_, client := start(t, 1)
-	compat.Keeps(t, "kafka.txt", apis(t, client))
-	compat.Keeps(t, "configs.txt", configs(t, client))
+	simtest.Run(t, func(t *simtest.T) {
+		_, client := start(t, 1)
+		compat.Keeps(t.T, "kafka.txt", apis(t, client))
+		compat.Keeps(t.T, "configs.txt", configs(t, client))
+	})
 }
 
-func apis(t *testing.T, client *kgo.Client) (list []string) {
+func apis(t testing.TB, client *kgo.Client) (list []string) {
 	t.Helper()
 	resp, err := kmsg.NewPtrApiVersionsRequest().RequestWith(t.Context(), client)
 	if err != nil {
@@ -255,7 +265,7 @@ func apis(t *testing.T, client *kgo.Client) (list []string) {
 	return list
 }
 
-func configs(t *testing.T, client *kgo.Client) (list []string) {
+func configs(t testing.TB, client *kgo.Client) (list []string) {
 	t.Helper()
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	req.Resources = []kmsg.DescribeConfigsRequestResource{

@@ -20,7 +20,8 @@ generate . check/compat/api
 generate bench/peers bench/peers/internal/api
 
 rm -rf "$then/check/compat"
-tar -c check/compat cmd/dyno/promises_test.go cmd/dyno/testdata/promises cmd/dyno/testdata/script/promises.txt |
+tar -c check/compat cmd/dyno/promises_test.go cmd/dyno/testdata/promises cmd/dyno/testdata/script/promises.txt \
+	internal/dialer internal/memnet internal/simtest |
 	tar -x -C "$then"
 if [ ! -d "$then/engine/backup" ]; then # the commit has two packages at their earlier paths
 	sed -i 's|dyno/engine/backup|dyno/internal/backup|; s|cmd/internal/kafkactl|internal/kafkactl|' \

@@ -14,6 +14,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"dyno/internal/dialer"
 )
 
 // settings are the broker configs that both Kafka and dyno must run with. Each internal topic has one partition, so
@@ -38,6 +40,7 @@ const (
 type cluster struct {
 	brokers []string // Node n listens at brokers[n-1].
 	sasl    string   // the address of the SASL listener; empty unless the cluster is secured
+	network dialer.Func
 	runs    atomic.Int64
 	falsify func(kmsg.Response) // if set, changes the responses to steps, to show that the suite notices
 }
@@ -49,8 +52,10 @@ type conn struct {
 	pending  kmsg.Request
 }
 
-func dial(addr, clientID string) (*conn, error) {
-	nc, err := net.DialTimeout("tcp", addr, timeout)
+func (c *cluster) dial(addr, clientID string) (*conn, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	nc, err := c.network(ctx, "tcp", addr)
 	return &conn{Conn: nc, clientID: clientID}, err
 }
 
@@ -123,7 +128,7 @@ type worker struct {
 func (c *cluster) newWorker(ctx context.Context) (*worker, error) {
 	w := &worker{cluster: c, marker: fmt.Sprintf("%s%d-marker", runPrefix, c.runs.Add(1))}
 	for _, addr := range c.brokers {
-		nc, err := dial(addr, "setup")
+		nc, err := c.dial(addr, "setup")
 		if err != nil {
 			return nil, errors.Join(err, w.Close())
 		}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"net"
 	"os"
 	"os/exec"
 	"strconv"
@@ -20,9 +21,9 @@ import (
 	"dyno/engine"
 	"dyno/engine/ids"
 	"dyno/engine/metadata"
-	"dyno/engine/transport/transporttest"
 	"dyno/internal/access"
 	"dyno/internal/proc"
+	"dyno/internal/simtest"
 	"dyno/wal/vfs"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -47,13 +48,14 @@ func (k kind) String() string {
 const superUser = "User:ANONYMOUS"
 
 // startDyno starts a cluster in this process, on memory disks.
-func startDyno(t *testing.T, k kind) *cluster {
+func startDyno(t *simtest.T, k kind) *cluster {
+	t.IsolatePools()
 	nodes := k.nodes
-	c, running, errs := &cluster{}, make([]*engine.Node, nodes), make([]error, nodes)
+	c, running, errs := &cluster{network: t.Net.DialContext}, make([]*engine.Node, nodes), make([]error, nodes)
 	var peers []engine.Peer
 	for i := range nodes {
-		peers = append(peers, engine.Peer{Node: ids.NodeID(i + 1), Raft: transporttest.FreeAddr(t)})
-		c.brokers = append(c.brokers, transporttest.FreeAddr(t))
+		peers = append(peers, engine.Peer{Node: ids.NodeID(i + 1), Raft: t.FreeAddr()})
+		c.brokers = append(c.brokers, t.FreeAddr())
 	}
 	broker := maps.Clone(settings) // Package kafkapeer adds the same two settings for Kafka.
 	broker["default.replication.factor"], broker["min.insync.replicas"] = strconv.Itoa(nodes), strconv.Itoa(nodes/2+1)
@@ -62,13 +64,13 @@ func startDyno(t *testing.T, k kind) *cluster {
 		starting.Go(func() {
 			cfg := engine.Config{
 				DataDir: "data", FS: vfs.NewMem(1), Peers: peers, Broker: broker, Log: slog.New(slog.DiscardHandler),
-				KafkaAddr: c.brokers[i], RaftAddr: peer.Raft, AdminAddr: "127.0.0.1:0",
+				KafkaAddr: c.brokers[i], RaftAddr: peer.Raft, AdminAddr: "127.0.0.1:0", Network: &t.Net,
 				WAL:      engine.WALConfig{SegmentBytes: 8 << 20, BudgetBytes: 1 << 30},
 				Gossip:   engine.GossipConfig{NewsInterval: 20 * time.Millisecond},
 				Timeouts: engine.TimeoutsWAN, // A busy machine must not cause elections.
 			}
 			if k.secured {
-				c.sasl = transporttest.FreeAddr(t)
+				c.sasl = t.FreeAddr()
 				secureDyno(&cfg, c.sasl)
 			}
 			if errs[i] = engine.Format(cfg.FS, cfg.DataDir, "conformance", peer.Node); errs[i] == nil {
@@ -131,7 +133,7 @@ func securedKafka(port int) map[string]string {
 }
 
 // createUsers gives each user of a secured cluster a SCRAM credential, against which dyno also checks a PLAIN login.
-func createUsers(t *testing.T, c *cluster) {
+func createUsers(t testing.TB, c *cluster) {
 	if c.sasl == "" {
 		return
 	}
@@ -150,7 +152,7 @@ func createUsers(t *testing.T, c *cluster) {
 
 // startKafka starts a cluster with dyno-peers, which takes Kafka from KAFKA_HOME.
 func startKafka(t *testing.T, k kind) *cluster {
-	c, port, all := &cluster{}, freePorts(t, k.nodes+1), maps.Clone(settings)
+	c, port, all := &cluster{network: new(net.Dialer).DialContext}, freePorts(t, k.nodes+1), maps.Clone(settings)
 	all["transaction.state.log.replication.factor"] = strconv.Itoa(k.nodes)
 	all["transaction.state.log.min.isr"] = strconv.Itoa(k.nodes/2 + 1)
 	all["transaction.abort.timed.out.transaction.cleanup.interval.ms"] = "1000" // as in dyno
@@ -195,7 +197,7 @@ func freePorts(t *testing.T, nodes int) int {
 	return first
 }
 
-func must(t *testing.T, err error) {
+func must(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)

@@ -12,6 +12,8 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"dyno/internal/simtest"
 )
 
 var (
@@ -33,7 +35,7 @@ type suite struct {
 	explained map[*pattern]int
 }
 
-func load(t *testing.T) *suite {
+func load(t testing.TB) *suite {
 	s := &suite{explained: map[*pattern]int{}}
 	paths, err := filepath.Glob("testdata/*.txt")
 	must(t, err)
@@ -47,7 +49,7 @@ func load(t *testing.T) *suite {
 	return s
 }
 
-func served(t *testing.T, dyno *cluster) map[string]kmsg.ApiVersionsResponseApiKey {
+func served(t testing.TB, dyno *cluster) map[string]kmsg.ApiVersionsResponseApiKey {
 	w, err := dyno.newWorker(t.Context())
 	must(t, err)
 	defer w.Close()
@@ -82,7 +84,7 @@ func (s *suite) jobs(k kind, served map[string]kmsg.ApiVersionsResponseApiKey) (
 }
 
 // runAll runs jobs on a cluster and returns their answers. A failed job has no answers.
-func runAll(t *testing.T, c *cluster, jobs []job) [][]string {
+func runAll(t testing.TB, c *cluster, jobs []job) [][]string {
 	answers := make([][]string, len(jobs))
 	for _, alone := range []bool{true, false} {
 		queue := make(chan int, len(jobs))
@@ -119,7 +121,7 @@ var changesState = regexp.MustCompile(`ErrorCode|Connection|Generation|GroupType
 
 // unexplained returns the mismatches of a job that the list does not explain. A random scenario is compared up to its
 // first step after which the states of the two clusters may differ.
-func (s *suite) unexplained(t *testing.T, j job, kafka, dyno []string) (report []string) {
+func (s *suite) unexplained(t testing.TB, j job, kafka, dyno []string) (report []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for i := range min(len(kafka), len(dyno)) {
@@ -150,7 +152,7 @@ func recorded(j job) (answers []string) {
 }
 
 // check runs each job once on dyno. It returns a report for each job whose answers differ from Kafka's answers.
-func (s *suite) check(t *testing.T, dyno *cluster, jobs []job, kafka [][]string) (reports []string) {
+func (s *suite) check(t testing.TB, dyno *cluster, jobs []job, kafka [][]string) (reports []string) {
 	jobs = slices.Clone(jobs)
 	for i := range jobs {
 		jobs[i].expected = kafka[i]
@@ -167,7 +169,7 @@ func (s *suite) check(t *testing.T, dyno *cluster, jobs []job, kafka [][]string)
 }
 
 // replay checks scripted jobs against the recorded answers.
-func (s *suite) replay(t *testing.T, dyno *cluster, jobs []job) (reports []string) {
+func (s *suite) replay(t testing.TB, dyno *cluster, jobs []job) (reports []string) {
 	var kafka [][]string
 	for _, j := range jobs {
 		kafka = append(kafka, recorded(j))
@@ -175,7 +177,7 @@ func (s *suite) replay(t *testing.T, dyno *cluster, jobs []job) (reports []strin
 	return s.check(t, dyno, jobs, kafka)
 }
 
-func fail(t *testing.T, reports []string) {
+func fail(t testing.TB, reports []string) {
 	t.Helper()
 	for _, report := range reports {
 		t.Error(report)
@@ -200,19 +202,21 @@ func testRecorded(t *testing.T, everyVersion bool) {
 	s := load(t)
 	for _, k := range kinds {
 		t.Run(k.String(), func(t *testing.T) {
-			dyno := startDyno(t, k)
-			jobs := s.jobs(k, served(t, dyno))
-			if *only == "" && k.secured {
-				checkMatrix(t, jobs)
-			} else if *only == "" {
-				checkCoverage(t, jobs, "")
-			}
-			if k.nodes > 1 && !everyVersion {
-				jobs = slices.DeleteFunc(jobs, func(j job) bool {
-					return j.scenario.nodes == 0 && j.each != "" && j.version < j.served[j.each].MaxVersion
-				})
-			}
-			fail(t, s.replay(t, dyno, jobs))
+			simtest.Run(t, func(t *simtest.T) {
+				dyno := startDyno(t, k)
+				jobs := s.jobs(k, served(t, dyno))
+				if *only == "" && k.secured {
+					checkMatrix(t, jobs)
+				} else if *only == "" {
+					checkCoverage(t, jobs, "")
+				}
+				if k.nodes > 1 && !everyVersion {
+					jobs = slices.DeleteFunc(jobs, func(j job) bool {
+						return j.scenario.nodes == 0 && j.each != "" && j.version < j.served[j.each].MaxVersion
+					})
+				}
+				fail(t, s.replay(t, dyno, jobs))
+			})
 		})
 	}
 	if *only != "" || strings.Contains(flag.Lookup("test.run").Value.String(), "/") {
@@ -228,7 +232,7 @@ func testRecorded(t *testing.T, everyVersion bool) {
 }
 
 // checkMatrix checks that rights.txt sends every API in every version with missing, partial and full rights.
-func checkMatrix(t *testing.T, jobs []job) {
+func checkMatrix(t testing.TB, jobs []job) {
 	matrix := slices.DeleteFunc(slices.Clone(jobs), func(j job) bool { return j.file != "rights" })
 	for user := range users {
 		checkCoverage(t, matrix, user+": ")
@@ -236,7 +240,7 @@ func checkMatrix(t *testing.T, jobs []job) {
 }
 
 // checkCoverage checks that the steps whose text has the prefix send every API in every version.
-func checkCoverage(t *testing.T, jobs []job, prefix string) {
+func checkCoverage(t testing.TB, jobs []job, prefix string) {
 	covered := map[string][]int16{}
 	for _, j := range jobs {
 		for _, st := range j.steps {
@@ -262,7 +266,7 @@ func TestLive(t *testing.T) {
 	s := load(t)
 	for _, k := range kinds {
 		t.Run(k.String(), func(t *testing.T) {
-			kafka, dyno := startKafka(t, k), startDyno(t, k)
+			kafka, dyno := startKafka(t, k), startDyno(simtest.RealClock(t), k)
 			versions := served(t, dyno)
 			jobs := s.jobs(k, versions)
 			t.Logf("running %d scripted scenarios", len(jobs))

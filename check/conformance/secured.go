@@ -23,9 +23,9 @@ const password = "secret"
 // to the script.
 func (c *cluster) dialAs(node int32, client string) (*conn, error) {
 	if !users[client] && client != "raw" {
-		return dial(c.brokers[node-1], client)
+		return c.dial(c.brokers[node-1], client)
 	}
-	nc, err := dial(c.sasl, client)
+	nc, err := c.dial(c.sasl, client)
 	if err != nil || !users[client] {
 		return nc, err
 	}

@@ -13,12 +13,13 @@ import (
 
 	"dyno/engine/backup"
 	"dyno/engine/partition"
+	"dyno/internal/simtest"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-func place(t *testing.T, dir string) backup.Place {
+func place(t testing.TB, dir string) backup.Place {
 	t.Helper()
 	p, err := backup.Open(t.Context(), dir, "", true)
 	if err != nil {
@@ -30,7 +31,7 @@ func place(t *testing.T, dir string) backup.Place {
 // take makes a backup with small objects.
 func (c *cluster) take(to backup.Place, topics ...string) (*backup.Manifest, int64) {
 	c.t.Helper()
-	for ctx := soon(c.t); ; {
+	for ctx, tick := soon(c.t), time.Tick(10*time.Millisecond); ; <-tick {
 		m, bytes, err := backup.Backup(ctx, to, backup.Source{Client: c.opts(), Topics: topics, ObjectBytes: 2_000})
 		if err == nil {
 			return m, bytes
@@ -44,7 +45,7 @@ func (c *cluster) take(to backup.Place, topics ...string) (*backup.Manifest, int
 
 // stored returns each partition's bounds and batches from a backup. The batches are in the form that ParseRestored
 // accepts, without leader epochs and producer ids.
-func stored(t *testing.T, from backup.Place, m *backup.Manifest) map[string]string {
+func stored(t testing.TB, from backup.Place, m *backup.Manifest) map[string]string {
 	t.Helper()
 	out := map[string]string{}
 	for _, topic := range m.Topics {
@@ -68,7 +69,7 @@ func stored(t *testing.T, from backup.Place, m *backup.Manifest) map[string]stri
 	return out
 }
 
-func same[T comparable](t *testing.T, what string, got, want map[string]T) {
+func same[T comparable](t testing.TB, what string, got, want map[string]T) {
 	t.Helper()
 	for _, k := range slices.Sorted(maps.Keys(want)) {
 		if g := got[k]; g != want[k] {
@@ -97,60 +98,63 @@ func fill(c *cluster) {
 // TestRestore restores a backup into another cluster and compares batches, offsets, configs and groups. It compares
 // again after a power cut of all nodes and after moving the replicas, with records both in files and in the log.
 func TestRestore(t *testing.T) {
-	t.Parallel()
-	old, dir := start(t, 1, false), t.TempDir()
-	fill(old)
-	m, _ := old.take(place(t, dir))
-	if g := m.Groups[0]; g.Name != "beyond" || g.Offsets[0].Offset != 10 {
-		t.Errorf("a group offset is beyond the records: %+v", g)
-	}
-	want := stored(t, place(t, dir), m)
-	records := old.read("orders", 0)
+	simtest.Run(t, func(t *simtest.T) {
+		t.IsolatePools()
+		old, dir := start(t, 1, false), t.TempDir()
+		old.zstd = true
+		fill(old)
+		m, _ := old.take(place(t, dir))
+		if g := m.Groups[0]; g.Name != "beyond" || g.Offsets[0].Offset != 10 {
+			t.Errorf("a group offset is beyond the records: %+v", g)
+		}
+		want := stored(t, place(t, dir), m)
+		records := old.read("orders", 0)
 
-	c := start(t, 3, true)
-	r, err := backup.Restore(soon(t), place(t, dir), backup.Target{Client: c.opts()})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if r.Partitions != 4 || r.Groups != 2 || r.Records != 348+10 || len(r.Notes) > 0 {
-		t.Errorf("%+v", r)
-	}
-	check := func(when string) {
-		t.Helper()
-		again := t.TempDir()
-		got, _ := c.take(place(t, again))
-		same(t, when, stored(t, place(t, again), got), want)
-		if !reflect.DeepEqual(got.Groups, m.Groups) {
-			t.Errorf("%s: groups %+v, want %+v", when, got.Groups, m.Groups)
+		c := start(t, 3, true)
+		r, err := backup.Restore(soon(t), place(t, dir), backup.Target{Client: c.opts()})
+		if err != nil {
+			t.Fatal(err)
 		}
-		for i := range m.Topics {
-			if !maps.Equal(got.Topics[i].Configs, m.Topics[i].Configs) {
-				t.Errorf("%s: configs %v, want %v", when, got.Topics[i].Configs, m.Topics[i].Configs)
+		if r.Partitions != 4 || r.Groups != 2 || r.Records != 348+10 || len(r.Notes) > 0 {
+			t.Errorf("%+v", r)
+		}
+		check := func(when string) {
+			t.Helper()
+			again := t.TempDir()
+			got, _ := c.take(place(t, again))
+			same(t, when, stored(t, place(t, again), got), want)
+			if !reflect.DeepEqual(got.Groups, m.Groups) {
+				t.Errorf("%s: groups %+v, want %+v", when, got.Groups, m.Groups)
+			}
+			for i := range m.Topics {
+				if !maps.Equal(got.Topics[i].Configs, m.Topics[i].Configs) {
+					t.Errorf("%s: configs %v, want %v", when, got.Topics[i].Configs, m.Topics[i].Configs)
+				}
+			}
+			for i, r := range c.read("orders", 0) {
+				w := records[i]
+				if r.Offset != w.Offset || string(r.Key) != string(w.Key) || string(r.Value) != string(w.Value) ||
+					!r.Timestamp.Equal(w.Timestamp) || !reflect.DeepEqual(r.Headers, w.Headers) {
+					t.Fatalf("%s: %v, want %v", when, r, w)
+				}
 			}
 		}
-		for i, r := range c.read("orders", 0) {
-			w := records[i]
-			if r.Offset != w.Offset || string(r.Key) != string(w.Key) || string(r.Value) != string(w.Value) ||
-				!r.Timestamp.Equal(w.Timestamp) || !reflect.DeepEqual(r.Headers, w.Headers) {
-				t.Fatalf("%s: %v, want %v", when, r, w)
+		check("restored")
+		c.cut()
+		check("after a power cut")
+		for part := range int32(3) { // all replicas go to nodes that had none
+			c.move("orders", part)
+		}
+		check("moved")
+		c.cut()
+		check("moved, after a power cut")
+		for part, at := range []int64{600, 40, 0} {
+			rec := &kgo.Record{Topic: "orders", Partition: int32(part), Value: []byte("next")}
+			if err := c.client().ProduceSync(soon(t), rec).FirstErr(); err != nil || rec.Offset != at {
+				t.Errorf("the next record of partition %d has offset %d, want %d: %v", part, rec.Offset, at, err)
 			}
 		}
-	}
-	check("restored")
-	c.cut()
-	check("after a power cut")
-	for part := range int32(3) { // all replicas go to nodes that had none
-		c.move("orders", part)
-	}
-	check("moved")
-	c.cut()
-	check("moved, after a power cut")
-	for part, at := range []int64{600, 40, 0} {
-		rec := &kgo.Record{Topic: "orders", Partition: int32(part), Value: []byte("next")}
-		if err := c.client().ProduceSync(soon(t), rec).FirstErr(); err != nil || rec.Offset != at {
-			t.Errorf("the next record of partition %d has offset %d, want %d: %v", part, rec.Offset, at, err)
-		}
-	}
+	})
 }
 
 // move reassigns a partition to the next node and waits for the move to finish.
@@ -182,34 +186,36 @@ func (c *cluster) move(topic string, part int32) {
 // TestFarOffsets restores a partition whose log start is larger than one batch can span, and checks that it persists.
 func TestFarOffsets(t *testing.T) {
 	t.Parallel()
-	const far = 5_000_000_000
-	c, dir := start(t, 1, true), t.TempDir()
-	c.topic("t", 1, nil)
-	m, _ := c.take(place(t, dir))
-	m.Topics[0].Partitions[0] = backup.Partition{Start: far, End: far}
-	list, err := json.Marshal(m)
-	if err == nil {
-		sum := sha256.Sum256(list)
-		err = place(t, dir).Put(t.Context(), "backups/"+m.Name+".json",
-			fmt.Appendf(nil, `{"format":1,"sha256":"%x","backup":%s}`, sum, list))
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := c.admin().DeleteTopics(soon(t), "t"); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := backup.Restore(soon(t), place(t, dir), backup.Target{Client: c.opts()}); err != nil {
-		t.Fatal(err)
-	}
-	for end := int64(far); end < far+900; end += 300 {
-		if s, e := c.offsets("t", 0); s != far || e != end {
-			t.Errorf("the partition is [%d, %d), want [%d, %d)", s, e, int64(far), end)
+	simtest.Run(t, func(t *simtest.T) {
+		const far = 5_000_000_000
+		c, dir := start(t, 1, true), t.TempDir()
+		c.topic("t", 1, nil)
+		m, _ := c.take(place(t, dir))
+		m.Topics[0].Partitions[0] = backup.Partition{Start: far, End: far}
+		list, err := json.Marshal(m)
+		if err == nil {
+			sum := sha256.Sum256(list)
+			err = place(t, dir).Put(t.Context(), "backups/"+m.Name+".json",
+				fmt.Appendf(nil, `{"format":1,"sha256":"%x","backup":%s}`, sum, list))
 		}
-		c.produce("t", 0, 300) // more than the log may keep
-		c.cut()
-	}
-	if n := len(c.read("t", 0)); n != 900 {
-		t.Errorf("%d records", n)
-	}
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := c.admin().DeleteTopics(soon(t), "t"); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := backup.Restore(soon(t), place(t, dir), backup.Target{Client: c.opts()}); err != nil {
+			t.Fatal(err)
+		}
+		for end := int64(far); end < far+900; end += 300 {
+			if s, e := c.offsets("t", 0); s != far || e != end {
+				t.Errorf("the partition is [%d, %d), want [%d, %d)", s, e, int64(far), end)
+			}
+			c.produce("t", 0, 300) // more than the log may keep
+			c.cut()
+		}
+		if n := len(c.read("t", 0)); n != 900 {
+			t.Errorf("%d records", n)
+		}
+	})
 }

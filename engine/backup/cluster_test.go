@@ -6,15 +6,18 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"sync"
 	"testing"
 	"time"
 
 	"dyno/engine"
 	"dyno/engine/ids"
-	"dyno/engine/transport/transporttest"
+	"dyno/internal/simtest"
+	"dyno/internal/sleep"
 	"dyno/wal/vfs"
 
+	"github.com/klauspost/compress/zstd"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"go.uber.org/goleak"
@@ -24,14 +27,15 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // cluster is a set of in-process nodes, each with its own in-memory disk.
 type cluster struct {
-	t     *testing.T
+	t     *simtest.T
 	cfg   []engine.Config
 	mem   []*vfs.Mem
 	nodes []*engine.Node
+	zstd  bool // the produce method also uses zstd; see simtest.T.IsolatePools
 }
 
 // start starts a cluster of n nodes. If small is true, their logs are so small that records constantly move to files.
-func start(t *testing.T, n int, small bool) *cluster {
+func start(t *simtest.T, n int, small bool) *cluster {
 	t.Helper()
 	c := format(t, n, small)
 	c.open()
@@ -39,18 +43,18 @@ func start(t *testing.T, n int, small bool) *cluster {
 }
 
 // format prepares the nodes of a cluster without starting them.
-func format(t *testing.T, n int, small bool) *cluster {
+func format(t *simtest.T, n int, small bool) *cluster {
 	t.Helper()
 	c := &cluster{t: t, nodes: make([]*engine.Node, n)}
 	var peers []engine.Peer
 	for i := range n {
-		peers = append(peers, engine.Peer{Node: ids.NodeID(i + 1), Raft: transporttest.FreeAddr(t)})
+		peers = append(peers, engine.Peer{Node: ids.NodeID(i + 1), Raft: t.FreeAddr()})
 	}
 	for i := range n {
 		mem := vfs.NewMem(uint64(i + 1))
 		cfg := engine.Config{
-			DataDir: "d/n", KafkaAddr: transporttest.FreeAddr(t), AdminAddr: transporttest.FreeAddr(t),
-			RaftAddr: peers[i].Raft, FS: mem, Peers: peers,
+			DataDir: "d/n", KafkaAddr: t.FreeAddr(), AdminAddr: t.FreeAddr(),
+			RaftAddr: peers[i].Raft, FS: mem, Network: &t.Net, Peers: peers,
 			WAL:    engine.WALConfig{SegmentBytes: 2 << 20, BudgetBytes: 1 << 30},
 			Gossip: engine.GossipConfig{NewsInterval: 20 * time.Millisecond},
 			Log:    slog.New(slog.DiscardHandler),
@@ -111,7 +115,17 @@ func (c *cluster) opts() []kgo.Opt {
 	for _, cfg := range c.cfg {
 		seeds = append(seeds, cfg.KafkaAddr)
 	}
-	return []kgo.Opt{kgo.SeedBrokers(seeds...)}
+	return connectTo(c.t, seeds...)
+}
+
+// connectTo returns the options of a client of brokers on the test's network. A dial takes a millisecond, because
+// each backup must begin in a later millisecond than the previous backup.
+func connectTo(t *simtest.T, seeds ...string) []kgo.Opt {
+	dial := func(ctx context.Context, _, addr string) (net.Conn, error) {
+		sleep.For(ctx, time.Millisecond)
+		return t.Net.Dial(ctx, addr)
+	}
+	return []kgo.Opt{kgo.SeedBrokers(seeds...), kgo.Dialer(dial)}
 }
 
 func (c *cluster) client(opts ...kgo.Opt) *kgo.Client {
@@ -127,7 +141,7 @@ func (c *cluster) client(opts ...kgo.Opt) *kgo.Client {
 
 func (c *cluster) admin() *kadm.Client { return kadm.NewClient(c.client()) }
 
-func soon(t *testing.T) context.Context {
+func soon(t testing.TB) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	t.Cleanup(cancel)
 	return ctx
@@ -148,7 +162,10 @@ func (c *cluster) topic(name string, partitions int32, configs map[string]string
 func (c *cluster) produce(topic string, part int32, n int) {
 	c.t.Helper()
 	codecs := []kgo.CompressionCodec{kgo.NoCompression(), kgo.GzipCompression(), kgo.SnappyCompression(),
-		kgo.Lz4Compression(), kgo.ZstdCompression()}
+		kgo.Lz4Compression()}
+	if c.zstd {
+		codecs = append(codecs, kgo.ZstdCompression())
+	}
 	clients := make([]*kgo.Client, len(codecs))
 	for i, codec := range codecs {
 		clients[i] = c.client(kgo.ProducerBatchCompression(codec))
@@ -209,6 +226,18 @@ func (c *cluster) offsets(topic string, part int32) (start, end int64) {
 	return s.Offset, e.Offset
 }
 
+// decompressor decodes zstd without the finalizer that package simtest warns of.
+type decompressor struct{}
+
+func (decompressor) Decompress(src []byte, codec kgo.CompressionCodecType) ([]byte, error) {
+	if codec != kgo.CodecZstd {
+		return kgo.DefaultDecompressor().Decompress(src, codec)
+	}
+	decoder := must(zstd.NewReader(nil))
+	defer decoder.Close()
+	return decoder.DecodeAll(src, nil)
+}
+
 // read consumes a partition from its beginning to its end.
 func (c *cluster) read(topic string, part int32) (all []*kgo.Record) {
 	c.t.Helper()
@@ -216,7 +245,8 @@ func (c *cluster) read(topic string, part int32) (all []*kgo.Record) {
 	if at == end {
 		return nil
 	}
-	cl := c.client(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {part: kgo.NewOffset().AtStart()}}))
+	cl := c.client(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {part: kgo.NewOffset().AtStart()}}),
+		kgo.WithDecompressor(decompressor{}))
 	defer cl.Close()
 	for at < end {
 		fs := cl.PollFetches(soon(c.t))

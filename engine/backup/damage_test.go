@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"dyno/engine/backup"
+	"dyno/internal/simtest"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 )
@@ -84,7 +85,7 @@ func objectsOf(m *backup.Manifest) []string {
 }
 
 // verify returns the names of the damaged objects.
-func verify(t *testing.T, from backup.Place, which backup.Selection) (names []string) {
+func verify(t testing.TB, from backup.Place, which backup.Selection) (names []string) {
 	t.Helper()
 	err := backup.Verify(t.Context(), from, which, func(v backup.Verified) {
 		for _, d := range v.Damage {
@@ -117,7 +118,7 @@ type history struct {
 
 var historyTopics = []string{"compacted", "ledger", "plain"}
 
-func newHistory(t *testing.T) *history {
+func newHistory(t *simtest.T) *history {
 	h := &history{cluster: startQuick(t), at: &memory{objects: map[string][]byte{}}}
 	take := func() *backup.Manifest {
 		m, _, err := backup.Backup(soon(t), h.at, backup.Source{Client: h.opts(), ObjectBytes: 150})
@@ -172,152 +173,163 @@ func damages(rng *rand.Rand, good, other []byte) map[string][]byte {
 // records, and says which. The interrupted restore then ends with the right records.
 func TestAnyDamage(t *testing.T) {
 	t.Parallel()
-	h, target, rng := newHistory(t), startQuick(t), rand.New(rand.NewPCG(1, 2))
-	names, adm := slices.Sorted(maps.Keys(h.at.objects)), target.admin()
-	for i, name := range names {
-		good, inNewer := h.at.objects[name], slices.Contains(objectsOf(h.newer), name)
-		kinds := damages(rng, good, h.at.objects[names[(i+2)%len(names)]])
-		for _, kind := range slices.Sorted(maps.Keys(kinds)) {
-			at, what := h.at.clone(), kind+" "+name
-			at.set(name, kinds[kind])
-			if got := verify(t, at, backup.Selection{All: true}); !slices.Equal(got, []string{name}) {
-				t.Fatalf("%s: the verification names %q", what, got)
-			}
-			if got := verify(t, at, backup.Selection{}); (len(got) > 0) != inNewer {
-				t.Fatalf("%s: the verification of the newest backup names %q", what, got)
-			}
-			to := backup.Target{Client: target.opts()}
-			_, failed := backup.Restore(soon(t), at, to)
-			if needed := inNewer && !strings.HasSuffix(name, ".copy"); !needed && failed != nil ||
-				needed && (!errors.Is(failed, backup.ErrDamaged) || !strings.Contains(failed.Error(), name)) {
-				t.Fatalf("%s: the restore returns %v", what, failed)
-			}
+	simtest.Run(t, func(t *simtest.T) {
+		h, target, rng := newHistory(t), startQuick(t), rand.New(rand.NewPCG(1, 2))
+		names, adm := slices.Sorted(maps.Keys(h.at.objects)), target.admin()
+		for i, name := range names {
+			good, inNewer := h.at.objects[name], slices.Contains(objectsOf(h.newer), name)
+			kinds := damages(rng, good, h.at.objects[names[(i+2)%len(names)]])
+			for _, kind := range slices.Sorted(maps.Keys(kinds)) {
+				at, what := h.at.clone(), kind+" "+name
+				at.set(name, kinds[kind])
+				if got := verify(t, at, backup.Selection{All: true}); !slices.Equal(got, []string{name}) {
+					t.Fatalf("%s: the verification names %q", what, got)
+				}
+				if got := verify(t, at, backup.Selection{}); (len(got) > 0) != inNewer {
+					t.Fatalf("%s: the verification of the newest backup names %q", what, got)
+				}
+				to := backup.Target{Client: target.opts()}
+				_, failed := backup.Restore(soon(t), at, to)
+				if needed := inNewer && !strings.HasSuffix(name, ".copy"); !needed && failed != nil ||
+					needed && (!errors.Is(failed, backup.ErrDamaged) || !strings.Contains(failed.Error(), name)) {
+					t.Fatalf("%s: the restore returns %v", what, failed)
+				}
 
-			check, left := backup.CheckAll, []string(nil)
-			if inNewer {
-				check = ""
-			}
-			if to.Backup = h.newer.Name; h.expired(name) {
-				to.Backup, left = "", []string{name}
-			}
-			if got := h.repair(at, check); !strings.HasPrefix(got, h.warning(name)) || strings.Count(got, "\n") != 1 {
-				t.Fatalf("%s: the next backup warns %q", what, got)
-			}
-			all, newest := verify(t, at, backup.Selection{All: true}), verify(t, at, backup.Selection{})
-			if len(newest) > 0 || !slices.Equal(all, left) {
-				t.Fatalf("%s: after the next backup, %q are damaged, and %q in that backup", what, all, newest)
-			}
-			if failed != nil && h.expired(name) { // the restore starts again with the new backup
+				check, left := backup.CheckAll, []string(nil)
+				if inNewer {
+					check = ""
+				}
+				if to.Backup = h.newer.Name; h.expired(name) {
+					to.Backup, left = "", []string{name}
+				}
+				if got := h.repair(at, check); !strings.HasPrefix(got, h.warning(name)) ||
+					strings.Count(got, "\n") != 1 {
+					t.Fatalf("%s: the next backup warns %q", what, got)
+				}
+				all, newest := verify(t, at, backup.Selection{All: true}), verify(t, at, backup.Selection{})
+				if len(newest) > 0 || !slices.Equal(all, left) {
+					t.Fatalf("%s: after the next backup, %q are damaged, and %q in that backup", what, all, newest)
+				}
+				if failed != nil && h.expired(name) { // the restore starts again with the new backup
+					must(adm.DeleteTopics(soon(t), historyTopics...))
+				}
+				if failed != nil {
+					must(backup.Restore(soon(t), at, to))
+				}
+				target.holds("compacted", "0:a=1 2:c=1 3:b=new end 4")
+				target.holds("ledger", "0:- 1:- 2:b=1 3:- end 4")
+				target.holds("plain", "3:d=1 4:e=1 end 5")
 				must(adm.DeleteTopics(soon(t), historyTopics...))
 			}
-			if failed != nil {
-				must(backup.Restore(soon(t), at, to))
-			}
-			target.holds("compacted", "0:a=1 2:c=1 3:b=new end 4")
-			target.holds("ledger", "0:- 1:- 2:b=1 3:- end 4")
-			target.holds("plain", "3:d=1 4:e=1 end 5")
-			must(adm.DeleteTopics(soon(t), historyTopics...))
 		}
-	}
+	})
 }
 
 // TestAnyBitOfAManifest: a verification finds every flipped bit of a manifest, also outside of the checksummed part.
 func TestAnyBitOfAManifest(t *testing.T) {
 	t.Parallel()
-	c, at := startQuick(t), &memory{objects: map[string][]byte{}}
-	c.topic("t", 1, nil)
-	m, _ := c.takeTiny(at)
-	name := objectsOf(m)[0]
-	good := at.objects[name]
-	for bit := range 8 * len(good) {
-		bad := bytes.Clone(good)
-		bad[bit/8] ^= 1 << (bit % 8)
-		at.set(name, bad)
-		if got := verify(t, at, backup.Selection{}); !slices.Equal(got, []string{name}) {
-			t.Fatalf("the verification names %q for %s", got, bad)
+	simtest.Run(t, func(t *simtest.T) {
+		c, at := startQuick(t), &memory{objects: map[string][]byte{}}
+		c.topic("t", 1, nil)
+		m, _ := c.takeTiny(at)
+		name := objectsOf(m)[0]
+		good := at.objects[name]
+		for bit := range 8 * len(good) {
+			bad := bytes.Clone(good)
+			bad[bit/8] ^= 1 << (bit % 8)
+			at.set(name, bad)
+			if got := verify(t, at, backup.Selection{}); !slices.Equal(got, []string{name}) {
+				t.Fatalf("the verification names %q for %s", got, bad)
+			}
 		}
-	}
+	})
 }
 
 // TestBackupAvoidsDamage: a new backup is intact, even if the damage is beyond repair or outside the previous backup.
 func TestBackupAvoidsDamage(t *testing.T) {
 	t.Parallel()
-	h := newHistory(t)
-	next := func(at *memory, want string) {
-		t.Helper()
-		if got := h.repair(at, backup.CheckPrevious); !strings.Contains(got, want) {
-			t.Errorf("the backup warns %q, want %q", got, want)
+	simtest.Run(t, func(t *simtest.T) {
+		h := newHistory(t)
+		next := func(at *memory, want string) {
+			t.Helper()
+			if got := h.repair(at, backup.CheckPrevious); !strings.Contains(got, want) {
+				t.Errorf("the backup warns %q, want %q", got, want)
+			}
+			if got := verify(t, at, backup.Selection{}); len(got) > 0 {
+				t.Errorf("after the warning %q, the new backup has the damaged objects %q", want, got)
+			}
 		}
-		if got := verify(t, at, backup.Selection{}); len(got) > 0 {
-			t.Errorf("after the warning %q, the new backup has the damaged objects %q", want, got)
+		zeroed := func(name string) *memory {
+			at := h.at.clone()
+			at.set(name, make([]byte, len(at.objects[name])))
+			return at
 		}
-	}
-	zeroed := func(name string) *memory {
-		at := h.at.clone()
-		at.set(name, make([]byte, len(at.objects[name])))
-		return at
-	}
-	h.topic("empty", 1, nil)
-	names := objectsOf(h.newer)
-	for _, name := range names[2:] {
-		at := zeroed(name)
-		h.repair(at, backup.CheckPrevious, "empty") // the previous backup then lacks the object
-		next(at, h.warning(name))
+		h.topic("empty", 1, nil)
+		names := objectsOf(h.newer)
+		for _, name := range names[2:] {
+			at := zeroed(name)
+			h.repair(at, backup.CheckPrevious, "empty") // the previous backup then lacks the object
+			next(at, h.warning(name))
 
-		at = h.at.clone()
-		at.unreadable = name
-		next(at, h.warning(name))
-	}
+			at = h.at.clone()
+			at.unreadable = name
+			next(at, h.warning(name))
+		}
 
-	at := zeroed(names[0])
-	at.set(names[1], nil)
-	next(at, "cannot repair "+names[0])
+		at := zeroed(names[0])
+		at.set(names[1], nil)
+		next(at, "cannot repair "+names[0])
+	})
 }
 
 // TestUnreadableManifest: an unreadable file of a manifest is damaged if the other file is intact. Otherwise the read
 // error is returned, because the manifest may still exist.
 func TestUnreadableManifest(t *testing.T) {
 	t.Parallel()
-	c, good := startQuick(t), &memory{objects: map[string][]byte{}}
-	c.topic("t", 1, nil)
-	m, _ := c.takeTiny(good)
-	names := objectsOf(m)[:2]
-	for i, name := range names {
-		at := good.clone()
-		at.unreadable = name
-		if got := verify(t, at, backup.Selection{}); !slices.Equal(got, []string{name}) {
-			t.Errorf("the verification names %q, want %s", got, name)
-		}
-		if got := c.repair(at, backup.CheckPrevious); !strings.HasPrefix(got, "repaired "+name) {
-			t.Errorf("the backup warns %q, want a repair of %s", got, name)
-		}
-		if got := verify(t, at, backup.Selection{All: true}); len(got) > 0 {
-			t.Errorf("after the repair of %s, the verification names %q", name, got)
-		}
+	simtest.Run(t, func(t *simtest.T) {
+		c, good := startQuick(t), &memory{objects: map[string][]byte{}}
+		c.topic("t", 1, nil)
+		m, _ := c.takeTiny(good)
+		names := objectsOf(m)[:2]
+		for i, name := range names {
+			at := good.clone()
+			at.unreadable = name
+			if got := verify(t, at, backup.Selection{}); !slices.Equal(got, []string{name}) {
+				t.Errorf("the verification names %q, want %s", got, name)
+			}
+			if got := c.repair(at, backup.CheckPrevious); !strings.HasPrefix(got, "repaired "+name) {
+				t.Errorf("the backup warns %q, want a repair of %s", got, name)
+			}
+			if got := verify(t, at, backup.Selection{All: true}); len(got) > 0 {
+				t.Errorf("after the repair of %s, the verification names %q", name, got)
+			}
 
-		at = good.clone()
-		at.unreadable = name
-		at.set(names[1-i], []byte("damaged"))
-		err := backup.Verify(t.Context(), at, backup.Selection{}, func(backup.Verified) {})
-		if !errors.Is(err, fs.ErrInvalid) {
-			t.Errorf("%s is unreadable and the other file is damaged: the verification returns %v", name, err)
+			at = good.clone()
+			at.unreadable = name
+			at.set(names[1-i], []byte("damaged"))
+			err := backup.Verify(t.Context(), at, backup.Selection{}, func(backup.Verified) {})
+			if !errors.Is(err, fs.ErrInvalid) {
+				t.Errorf("%s is unreadable and the other file is damaged: the verification returns %v", name, err)
+			}
 		}
-	}
+	})
 }
 
 // TestReadsOfABackup: a backup reads each object once. With CheckNone it reads none, but repairs a missing object.
 func TestReadsOfABackup(t *testing.T) {
 	t.Parallel()
-	h := newHistory(t)
-	names := objectsOf(h.newer)[2:]
-	if h.at.reads = 0; h.repair(h.at, backup.CheckPrevious) != "" || h.at.reads != len(names) {
-		t.Errorf("a backup has read %d objects, want %d and no warning", h.at.reads, len(names))
-	}
-	h.at.reads = 0
-	h.at.set(names[1], nil)
-	if got := h.repair(h.at, backup.CheckNone); h.at.reads > 0 || !strings.HasPrefix(got, "repaired "+names[1]) {
-		t.Errorf("a backup without checks has read %d objects, and warns %q", h.at.reads, got)
-	}
+	simtest.Run(t, func(t *simtest.T) {
+		h := newHistory(t)
+		names := objectsOf(h.newer)[2:]
+		if h.at.reads = 0; h.repair(h.at, backup.CheckPrevious) != "" || h.at.reads != len(names) {
+			t.Errorf("a backup has read %d objects, want %d and no warning", h.at.reads, len(names))
+		}
+		h.at.reads = 0
+		h.at.set(names[1], nil)
+		if got := h.repair(h.at, backup.CheckNone); h.at.reads > 0 || !strings.HasPrefix(got, "repaired "+names[1]) {
+			t.Errorf("a backup without checks has read %d objects, and warns %q", h.at.reads, got)
+		}
+	})
 }
 
 // TestVerifyOlderFormat: a manifest that was written without a copy is intact.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"dyno/engine/backup"
+	"dyno/internal/simtest"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -46,57 +47,62 @@ func (c *cluster) lookups(topic string, ms int64) map[string]string {
 // TestSameLookups: a restored topic answers as its original does, and so does a copy of the restored topic.
 func TestSameLookups(t *testing.T) {
 	t.Parallel()
-	c, ms := startQuick(t), time.Now().Add(-time.Hour).UnixMilli()
-	plain, txn := c.client(kgo.ManualFlushing()), c.client(kgo.ManualFlushing(), kgo.TransactionalID("x"))
-	batch := func(cl *kgo.Client, topic string, deltas ...int64) {
-		first := kgo.AbortingFirstErrPromise(cl)
-		for i, d := range deltas {
-			cl.Produce(soon(t), &kgo.Record{Topic: topic, Key: fmt.Append(nil, i), Value: fmt.Append(nil, "v", d),
-				Timestamp: time.UnixMilli(ms + d)}, first.Promise())
+	simtest.Run(t, func(t *simtest.T) {
+		c, ms := startQuick(t), time.Now().Add(-time.Hour).UnixMilli()
+		plain, txn := c.client(kgo.ManualFlushing()), c.client(kgo.ManualFlushing(), kgo.TransactionalID("x"))
+		batch := func(cl *kgo.Client, topic string, deltas ...int64) {
+			first := kgo.AbortingFirstErrPromise(cl)
+			for i, d := range deltas {
+				cl.Produce(soon(t), &kgo.Record{Topic: topic, Key: fmt.Append(nil, i), Value: fmt.Append(nil, "v", d),
+					Timestamp: time.UnixMilli(ms + d)}, first.Promise())
+			}
+			must(0, cl.Flush(soon(t)))
+			must(0, first.Err())
 		}
-		must(0, cl.Flush(soon(t)))
-		must(0, first.Err())
-	}
-	topics := []string{"plain", "emptied", "compacted", "beheaded", "committed", "aborted", "trimmed"}
-	for _, topic := range topics {
-		c.topic(topic, 1, eager("delete"))
-		batch(plain, topic, 1, 3, 2)
-	}
-	for _, topic := range topics[4:] {
-		must(0, txn.BeginTransaction())
-		batch(txn, topic, 6, 4, 5, 8, 7, 7)
-		finish(t, txn, topic == "committed", topic)
-	}
-	batch(plain, "compacted", 5, 4)
-	c.set("compacted", "cleanup.policy", "compact")
-	c.awaitCleaned("compacted", "v3")
-	batch(plain, "beheaded", 11, 4, 2) // compaction removes the record whose time is the batch's first timestamp
-	batch(plain, "beheaded", 6)
-	c.set("beheaded", "cleanup.policy", "compact")
-	c.awaitCleaned("beheaded", "v11")
-	c.set("beheaded", "cleanup.policy", "delete") // so that the search uses the restored batches, not a cleaned copy
-	c.begin("plain", 0, 2)
-	c.begin("emptied", 0, 3)
-	c.begin("trimmed", 0, 4)
-	for range 2 {
-		to := place(t, t.TempDir())
-		c.take(to)
-		next := restored(t, to)
+		topics := []string{"plain", "emptied", "compacted", "beheaded", "committed", "aborted", "trimmed"}
 		for _, topic := range topics {
-			same(t, topic, next.lookups(topic, ms), c.lookups(topic, ms))
+			c.topic(topic, 1, eager("delete"))
+			batch(plain, topic, 1, 3, 2)
 		}
-		c = next
-	}
+		for _, topic := range topics[4:] {
+			must(0, txn.BeginTransaction())
+			batch(txn, topic, 6, 4, 5, 8, 7, 7)
+			finish(t, txn, topic == "committed", topic)
+		}
+		batch(plain, "compacted", 5, 4)
+		c.set("compacted", "cleanup.policy", "compact")
+		c.awaitCleaned("compacted", "v3")
+		batch(plain, "beheaded", 11, 4, 2) // compaction removes the record whose time is the batch's first timestamp
+		batch(plain, "beheaded", 6)
+		c.set("beheaded", "cleanup.policy", "compact")
+		c.awaitCleaned("beheaded", "v11")
+		// So that the search uses the restored batches, not a cleaned copy.
+		c.set("beheaded", "cleanup.policy", "delete")
+		c.begin("plain", 0, 2)
+		c.begin("emptied", 0, 3)
+		c.begin("trimmed", 0, 4)
+		for range 2 {
+			to := place(t, t.TempDir())
+			c.take(to)
+			next := restored(t, to)
+			for _, topic := range topics {
+				same(t, topic, next.lookups(topic, ms), c.lookups(topic, ms))
+			}
+			c = next
+		}
+	})
 }
 
 // TestFormat2: a backup without placeholders is restored with one at the end of each partition that ends in a gap.
 func TestFormat2(t *testing.T) {
 	t.Parallel()
-	c := startQuick(t)
-	must(backup.Restore(soon(t), place(t, "testdata/format2"), backup.Target{Client: c.opts()}))
-	c.holds("t", "0:a=plain 2:c=1 3:c=2 7:e=3 8:- end 9")
-	c.holds("void", "1:- end 2")
-	if got := c.lookups("t", 0)["records"] + c.lookups("void", 0)["records"]; got != "0 2 3 7 " {
-		t.Errorf("the readers got the offsets %s", got)
-	}
+	simtest.Run(t, func(t *simtest.T) {
+		c := startQuick(t)
+		must(backup.Restore(soon(t), place(t, "testdata/format2"), backup.Target{Client: c.opts()}))
+		c.holds("t", "0:a=plain 2:c=1 3:c=2 7:e=3 8:- end 9")
+		c.holds("void", "1:- end 2")
+		if got := c.lookups("t", 0)["records"] + c.lookups("void", 0)["records"]; got != "0 2 3 7 " {
+			t.Errorf("the readers got the offsets %s", got)
+		}
+	})
 }

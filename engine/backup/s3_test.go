@@ -21,10 +21,11 @@ import (
 
 	"dyno/engine/backup"
 	"dyno/engine/transport/transporttest"
+	"dyno/internal/simtest"
 )
 
 // keys sets the AWS keys for a test and hides all other sources of keys.
-func keys(t *testing.T, access, secret string) {
+func keys(t testing.TB, access, secret string) {
 	for name, value := range map[string]string{
 		"AWS_ACCESS_KEY_ID": access, "AWS_SECRET_ACCESS_KEY": secret, "AWS_SESSION_TOKEN": "",
 		"AWS_REGION":                  "us-east-1",
@@ -79,7 +80,7 @@ func TestS3(t *testing.T) {
 		}
 		return p
 	}
-	c := start(t, 1, false)
+	c := start(simtest.RealClock(t), 1, false)
 	fill(c)
 	if _, _, err := backup.Backup(soon(t), &failing{Place: open(), left: 5},
 		backup.Source{Client: c.opts(), ObjectBytes: 2000}); !errors.Is(err, errBroken) {
@@ -177,18 +178,21 @@ func TestKeysForOnePrefix(t *testing.T) {
 		}
 	}))
 	defer server.Close()
-	at, c := must(backup.Open(soon(t), "s3://bucket/team", server.URL, true)), startQuick(t)
-	c.topic("t", 1, nil)
-	put(t, c.client(), "t", "a=1")
-	m, _ := c.takeTiny(at)
-	for _, name := range objectsOf(m) {
-		stored.set(name, nil)
-		if damaged := verify(t, at, backup.Selection{Backup: m.Name}); !slices.Equal(damaged, []string{name}) {
-			t.Errorf("the verification names %q, want %s", damaged, name)
+	server.Config.SetKeepAlivesEnabled(false) // the reader of an idle socket would stop the simulated clock
+	simtest.Run(t, func(t *simtest.T) {
+		at, c := must(backup.Open(soon(t), "s3://bucket/team", server.URL, true)), startQuick(t)
+		c.topic("t", 1, nil)
+		put(t, c.client(), "t", "a=1")
+		m, _ := c.takeTiny(at)
+		for _, name := range objectsOf(m) {
+			stored.set(name, nil)
+			if damaged := verify(t, at, backup.Selection{Backup: m.Name}); !slices.Equal(damaged, []string{name}) {
+				t.Errorf("the verification names %q, want %s", damaged, name)
+			}
+			c.repair(at, backup.CheckAll)
 		}
-		c.repair(at, backup.CheckAll)
-	}
-	restored(t, at).holds("t", "0:a=1 end 1")
+		restored(t, at).holds("t", "0:a=1 end 1")
+	})
 }
 
 // TestPlaces: invalid locations are rejected without network access.

@@ -3,16 +3,16 @@ package gossip
 import (
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"dyno/internal/simtest"
 )
 
 // An announcement waits for a timer, so a second announcement that waits for the first must not stop simulated time.
 func TestConcurrentAnnouncements(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		network, seeds := memNetwork{}, []Seed{{1, "node:1"}}
-		atA, atB := network.listen("node:1"), network.listen("node:2")
-		a, b := start(t, "bed", 1, seeds, atA), start(t, "bed", 2, seeds, atB)
+	simtest.Run(t, func(t *simtest.T) {
+		a := start(t, "bed", 1, nil)
+		b := start(t, "bed", 2, []Seed{{1, a.addr}})
 		<-time.After(10 * probe)
 		if state := a.state(2); state != Alive { // memberlist waits only if it knows another node
 			t.Fatalf("node 2 is %q", state)

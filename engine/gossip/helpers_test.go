@@ -9,18 +9,19 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/grpc/test/bufconn"
-
 	"dyno/engine/ids"
+	"dyno/internal/memnet"
+	"dyno/internal/simtest"
 )
 
-// probe is short, so that tests detect failures quickly, but long enough to avoid false suspicions on a busy machine.
+// probe is the probe interval of the nodes.
 const probe = 200 * time.Millisecond
 
-// node is one Gossip under test, on its own loopback port.
+// node is one Gossip under test, on its own port of the test's network.
 type node struct {
 	*Gossip
-	addr string
+	addr    string
+	network *memnet.Network
 
 	mu  sync.Mutex
 	cut bool // the node cannot reach other nodes; guarded by mu
@@ -34,9 +35,9 @@ var lives struct {
 }
 
 // start starts a node with the given cluster and seeds. The functions in set may modify the configuration first.
-func start(t *testing.T, cluster string, id ids.NodeID, seeds []Seed, set ...func(*Config)) *node {
+func start(t *simtest.T, cluster string, id ids.NodeID, seeds []Seed, set ...func(*Config)) *node {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := t.Net.Listen("127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -44,7 +45,7 @@ func start(t *testing.T, cluster string, id ids.NodeID, seeds []Seed, set ...fun
 	lives.n++
 	life := lives.n
 	lives.Unlock()
-	n := &node{addr: l.Addr().String()}
+	n := &node{addr: l.Addr().String(), network: &t.Net}
 	c := Config{
 		Self: Info{
 			Cluster: cluster, Node: id, Incarnation: life, Directory: "d", Peer: n.addr, Admin: "127.0.0.1:1",
@@ -74,28 +75,7 @@ func (n *node) dial(ctx context.Context, addr string) (net.Conn, error) {
 	if cut {
 		return nil, errCut
 	}
-	var d net.Dialer
-	return d.DialContext(ctx, "tcp", addr)
-}
-
-// memNetwork connects nodes without sockets, for tests in simulated time. Its keys are the nodes' addresses.
-type memNetwork map[string]*bufconn.Listener
-
-// listen adds an address to the network, and returns the option of start that puts a node there. All calls of listen
-// must come before the first node starts.
-func (m memNetwork) listen(addr string) func(*Config) {
-	m[addr] = bufconn.Listen(64 << 10)
-	return func(c *Config) {
-		_ = c.Listener.Close()
-		c.Self.Peer, c.Listener, c.Dial = addr, m[addr], m.dial
-	}
-}
-
-func (m memNetwork) dial(ctx context.Context, addr string) (net.Conn, error) {
-	if m[addr] == nil {
-		return nil, errCut
-	}
-	return m[addr].DialContext(ctx)
+	return n.network.Dial(ctx, addr)
 }
 
 // isolate cuts the node off from the others, or connects it again.
@@ -177,7 +157,7 @@ func (n *node) knows(t testing.TB, list ...ids.NodeID) {
 }
 
 // three starts nodes 1 to 3, with node 1 as the only seed.
-func three(t *testing.T, set ...func(*Config)) [3]*node {
+func three(t *simtest.T, set ...func(*Config)) [3]*node {
 	t.Helper()
 	var n [3]*node
 	n[0] = start(t, "bed", 1, nil, set...)

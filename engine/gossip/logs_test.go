@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"dyno/engine/ids"
+	"dyno/internal/simtest"
 )
 
 // TestLogs checks that memberlist's lines are logged at our levels, at most once a minute for each kind, and not after
@@ -37,16 +38,18 @@ func TestLogs(t *testing.T) {
 
 // TestQuiet checks that healthy nodes log nothing.
 func TestQuiet(t *testing.T) {
-	var said lines
-	patient := func(c *Config) { c.ProbeInterval = 4 * probe } // a false suspicion would be logged
-	n := start(t, "bed", 1, nil, said.log, patient)
-	for id := ids.NodeID(2); id < 4; id++ {
-		start(t, "bed", id, []Seed{{1, n.addr}}, said.log, patient)
-	}
-	until(t, "a dozen probes are answered", func() bool { return n.Stats().PacketsIn > 24 })
-	if said.text.Len() > 0 {
-		t.Errorf("logged\n%s", said.text.String())
-	}
+	simtest.Run(t, func(t *simtest.T) {
+		var said lines
+		patient := func(c *Config) { c.ProbeInterval = 4 * probe } // a false suspicion would be logged
+		n := start(t, "bed", 1, nil, said.log, patient)
+		for id := ids.NodeID(2); id < 4; id++ {
+			start(t, "bed", id, []Seed{{1, n.addr}}, said.log, patient)
+		}
+		until(t, "a dozen probes are answered", func() bool { return n.Stats().PacketsIn > 24 })
+		if said.text.Len() > 0 {
+			t.Errorf("logged\n%s", said.text.String())
+		}
+	})
 }
 
 func TestKindOf(t *testing.T) {

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"dyno/engine/ids"
+	"dyno/internal/simtest"
 )
 
 var codecs = map[Codec]string{CodecNone: "uncompressed", CodecGzip: "gzip", CodecSnappy: "snappy", CodecLZ4: "lz4",
@@ -164,7 +165,8 @@ func TestBareSnappy(t *testing.T) {
 func TestRealClient(t *testing.T) {
 	for _, codec := range []kgo.CompressionCodec{kgo.NoCompression(), kgo.GzipCompression(), kgo.SnappyCompression(),
 		kgo.Lz4Compression(), kgo.ZstdCompression()} {
-		batches := capture(t, codec)
+		var batches [][]byte
+		simtest.Run(t, func(t *simtest.T) { batches = capture(t, codec) })
 		l := newFakeLog(t, Config{})
 		l.lead()
 		n := 0
@@ -200,9 +202,9 @@ func value(i int) string     { return fmt.Sprint(i, strings.Repeat(" value", i))
 func clientTime(i int) int64 { return 1_700_000_000_000 + int64(i) }
 
 // capture returns the batches that a kgo producer sends, in order.
-func capture(t *testing.T, codec kgo.CompressionCodec) (batches [][]byte) {
+func capture(t *simtest.T, codec kgo.CompressionCodec) (batches [][]byte) {
 	t.Helper()
-	cluster, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "t"))
+	cluster, err := kfake.NewCluster(kfake.ListenFn(t.ListenSlowly), kfake.NumBrokers(1), kfake.SeedTopics(1, "t"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -216,7 +218,8 @@ func capture(t *testing.T, codec kgo.CompressionCodec) (batches [][]byte) {
 		}
 		return nil, nil, false // let kfake handle the request
 	})
-	cl, err := kgo.NewClient(kgo.SeedBrokers(cluster.ListenAddrs()...), kgo.DefaultProduceTopic("t"),
+	cl, err := kgo.NewClient(kgo.SeedBrokers(cluster.ListenAddrs()...), kgo.Dialer(t.Net.DialContext),
+		kgo.DefaultProduceTopic("t"),
 		kgo.ProducerBatchCompression(codec), kgo.ProducerBatchMaxBytes(4096), kgo.ProducerLinger(0))
 	if err != nil {
 		t.Fatal(err)

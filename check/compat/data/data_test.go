@@ -23,7 +23,7 @@ import (
 	"dyno/engine/backup"
 	"dyno/engine/ids"
 	"dyno/engine/metadata"
-	"dyno/engine/transport/transporttest"
+	"dyno/internal/simtest"
 	"dyno/wal/vfs"
 
 	"github.com/klauspost/compress/zstd"
@@ -61,22 +61,26 @@ var smallLog = engine.WALConfig{
 
 // cluster holds the nodes of one test case and their configurations.
 type cluster struct {
-	t     *testing.T
+	t     *simtest.T
 	cfg   []engine.Config
 	nodes []*engine.Node
 }
 
-func newCluster(t *testing.T, nodes int) *cluster {
+// today is the real date.
+var today = time.Now().Round(0)
+
+func newCluster(t *simtest.T, nodes int) *cluster {
 	t.Helper()
+	time.Sleep(time.Until(today)) // the simulated clock starts in 2000, before the stored data was written
 	c := &cluster{t: t, nodes: make([]*engine.Node, nodes)}
 	var peers []engine.Peer
 	for i := range nodes {
-		peers = append(peers, engine.Peer{Node: ids.NodeID(i + 1), Raft: transporttest.FreeAddr(t)})
+		peers = append(peers, engine.Peer{Node: ids.NodeID(i + 1), Raft: t.FreeAddr()})
 	}
 	for i := range nodes {
 		c.cfg = append(c.cfg, engine.Config{
-			DataDir: fmt.Sprint("node-", i+1), KafkaAddr: transporttest.FreeAddr(t), AdminAddr: "127.0.0.1:0",
-			RaftAddr: peers[i].Raft, Peers: peers,
+			DataDir: fmt.Sprint("node-", i+1), KafkaAddr: t.FreeAddr(), AdminAddr: "127.0.0.1:0",
+			RaftAddr: peers[i].Raft, Peers: peers, Network: &t.Net,
 			WAL: smallLog,
 			// The stored offsets must not expire, however old the stored data becomes.
 			Broker: map[string]string{"offsets.retention.minutes": "100000000"},
@@ -119,9 +123,14 @@ func (c *cluster) stop() {
 	}
 }
 
+// firstNode returns the options of a client of the first node.
+func (c *cluster) firstNode() []kgo.Opt {
+	return []kgo.Opt{kgo.SeedBrokers(c.cfg[0].KafkaAddr), kgo.Dialer(c.t.Net.DialContext)}
+}
+
 func (c *cluster) client(opts ...kgo.Opt) *kgo.Client {
 	c.t.Helper()
-	opts = append(opts, kgo.AlwaysRetryEOF(), kgo.MetadataMinAge(50*time.Millisecond),
+	opts = append(opts, kgo.Dialer(c.t.Net.DialContext), kgo.AlwaysRetryEOF(), kgo.MetadataMinAge(50*time.Millisecond),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	for _, cfg := range c.cfg {
 		opts = append(opts, kgo.SeedBrokers(cfg.KafkaAddr))
@@ -149,6 +158,10 @@ func (c *cluster) produce(from, to int) {
 			list = append(list, record(p, n))
 		}
 	}
+	c.await("the client has a producer id", func() bool { // see package simtest
+		_, _, err := client.ProducerID(c.ctx())
+		return err == nil
+	})
 	if err := client.ProduceSync(c.ctx(), list...).FirstErr(); err != nil {
 		c.t.Fatal(err)
 	}
@@ -260,7 +273,7 @@ func (c *cluster) shared() (files []string) {
 }
 
 // unpack extracts testdata/commit/name.tar.zst into dir.
-func unpack(t *testing.T, commit, name, dir string) {
+func unpack(t testing.TB, commit, name, dir string) {
 	t.Helper()
 	f, err := os.Open(filepath.Join("testdata", commit, name+".tar.zst"))
 	if err != nil {
@@ -294,7 +307,7 @@ func unpack(t *testing.T, commit, name, dir string) {
 }
 
 // oldCluster returns a stopped cluster on a copy of stored directories.
-func oldCluster(t *testing.T, commit, name string, nodes int) *cluster {
+func oldCluster(t *simtest.T, commit, name string, nodes int) *cluster {
 	t.Helper()
 	dir := t.TempDir()
 	unpack(t, commit, name, dir)
@@ -318,8 +331,7 @@ var commits = []struct {
 func TestOldData(t *testing.T) {
 	for _, commit := range commits {
 		for _, c := range cases[:commit.cases] {
-			t.Run(commit.hash+"/"+c.name, func(t *testing.T) {
-				t.Parallel() // the test mostly waits for elections
+			simtest.Parallel(t, commit.hash+"/"+c.name, func(t *simtest.T) {
 				old := oldCluster(t, commit.hash, c.name, c.nodes)
 				old.keep(c.nodes - c.lost)
 				old.start()
@@ -363,19 +375,16 @@ func TestOldData(t *testing.T) {
 func TestOldFeatures(t *testing.T) { forCommitsWithFeatures(t, checkOldFeatures) }
 
 // forCommitsWithFeatures runs a subtest for each commit that has transactions and compaction.
-func forCommitsWithFeatures(t *testing.T, test func(t *testing.T, commit string)) {
+func forCommitsWithFeatures(t *testing.T, test func(t *simtest.T, commit string)) {
 	t.Parallel()
 	for _, commit := range commits {
 		if commit.level >= metadata.LevelTransactions {
-			t.Run(commit.hash, func(t *testing.T) {
-				t.Parallel()
-				test(t, commit.hash)
-			})
+			simtest.Parallel(t, commit.hash, func(t *simtest.T) { test(t, commit.hash) })
 		}
 	}
 }
 
-func checkOldFeatures(t *testing.T, commit string) {
+func checkOldFeatures(t *simtest.T, commit string) {
 	c := oldCluster(t, commit, "features", 3)
 	c.listenForLogins()
 	check := func(ended int, version string) {
@@ -397,7 +406,7 @@ func checkOldFeatures(t *testing.T, commit string) {
 
 // TestOldBackupWithGaps restores the backups that have a compacted topic and a topic with transactions.
 func TestOldBackupWithGaps(t *testing.T) {
-	forCommitsWithFeatures(t, func(t *testing.T, commit string) {
+	forCommitsWithFeatures(t, func(t *simtest.T, commit string) {
 		c, _ := restoreOld(t, commit)
 		c.holdsTable("stored")
 		c.transact(transactions, transactions+3)
@@ -406,7 +415,7 @@ func TestOldBackupWithGaps(t *testing.T) {
 }
 
 // restoreOld restores the backup of a commit into a new cluster, and checks the records and the group's offsets.
-func restoreOld(t *testing.T, commit string) (*cluster, backup.Place) {
+func restoreOld(t *simtest.T, commit string) (*cluster, backup.Place) {
 	dir := t.TempDir()
 	unpack(t, commit, "backup", dir)
 	c := newCluster(t, 1)
@@ -414,7 +423,7 @@ func restoreOld(t *testing.T, commit string) (*cluster, backup.Place) {
 	c.awaitLevel(metadata.LevelNewest)
 	place, err := backup.Open(c.ctx(), filepath.Join(dir, "backup"), "", true)
 	c.must(err)
-	_, err = backup.Restore(c.ctx(), place, backup.Target{Client: []kgo.Opt{kgo.SeedBrokers(c.cfg[0].KafkaAddr)}})
+	_, err = backup.Restore(c.ctx(), place, backup.Target{Client: c.firstNode()})
 	c.must(err)
 	c.holds(stored)
 	c.holdsGroup()
@@ -425,15 +434,18 @@ func restoreOld(t *testing.T, commit string) (*cluster, backup.Place) {
 // and the group's offsets, and can add a new backup to the same location.
 func TestOldBackup(t *testing.T) {
 	t.Parallel()
-	c, place := restoreOld(t, "f48b346")
-	client := []kgo.Opt{kgo.SeedBrokers(c.cfg[0].KafkaAddr)}
-	c.produce(stored, stored+more)
-	c.holds(stored + more)
-	m, _, err := backup.Backup(c.ctx(), place, backup.Source{Client: client})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, records, _ := m.Totals(); records != partitions*(stored+more) || m.Topics[0].Configs["retention.ms"] != "-1" {
-		t.Errorf("the next backup has %d records and configs %v", records, m.Topics[0].Configs)
-	}
+	simtest.Run(t, func(t *simtest.T) {
+		c, place := restoreOld(t, "f48b346")
+		client := c.firstNode()
+		c.produce(stored, stored+more)
+		c.holds(stored + more)
+		m, _, err := backup.Backup(c.ctx(), place, backup.Source{Client: client})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, records, _ := m.Totals(); records != partitions*(stored+more) ||
+			m.Topics[0].Configs["retention.ms"] != "-1" {
+			t.Errorf("the next backup has %d records and configs %v", records, m.Topics[0].Configs)
+		}
+	})
 }

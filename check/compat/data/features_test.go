@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"dyno/engine"
-	"dyno/engine/transport/transporttest"
 	"dyno/wal/vfs"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -98,7 +97,7 @@ func (c *cluster) listenForLogins() {
 	for i := range c.cfg {
 		c.cfg[i].Security.Authorization = engine.AuthorizationAudit
 		c.cfg[i].Listeners = []engine.Listener{
-			{Name: "users", Mechanisms: []string{"SCRAM-SHA-512"}, Addr: transporttest.FreeAddr(c.t)},
+			{Name: "users", Mechanisms: []string{"SCRAM-SHA-512"}, Addr: c.t.FreeAddr()},
 		}
 	}
 }
@@ -106,7 +105,7 @@ func (c *cluster) listenForLogins() {
 // holdsAccess checks that the user can log in, and that the ACLs and the quota are those of grant.
 func (c *cluster) holdsAccess() {
 	c.t.Helper()
-	client, err := kgo.NewClient(kgo.SeedBrokers(c.cfg[0].Listeners[0].Addr),
+	client, err := kgo.NewClient(kgo.SeedBrokers(c.cfg[0].Listeners[0].Addr), kgo.Dialer(c.t.Net.DialContext),
 		kgo.SASL(scram.Auth{User: user, Pass: password}.AsSha512Mechanism()))
 	c.must(err)
 	defer client.Close()

@@ -17,12 +17,12 @@ import (
 	"dyno/engine/backup"
 	"dyno/engine/ids"
 	"dyno/engine/metadata"
+	"dyno/internal/simtest"
 	"dyno/wal"
 	"dyno/wal/vfs"
 
 	"github.com/klauspost/compress/zstd"
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kgo"
 )
 
 // cases describes the stored directories. They differ in their format and in how far their records were offloaded from
@@ -54,7 +54,7 @@ func TestRecord(t *testing.T) {
 	}
 	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {
-			made := newCluster(t, c.nodes)
+			made := newCluster(simtest.RealClock(t), c.nodes)
 			disks := c.make(made)
 			made.stop()
 			pack(t, c.name, func(files *tar.Writer) (err error) {
@@ -66,7 +66,7 @@ func TestRecord(t *testing.T) {
 		})
 	}
 	t.Run("backup", func(t *testing.T) {
-		c := newCluster(t, 1)
+		c := newCluster(simtest.RealClock(t), 1)
 		withFeatures(c)
 		pack(t, "backup", func(files *tar.Writer) error {
 			t.Chdir(t.TempDir())
@@ -74,7 +74,7 @@ func TestRecord(t *testing.T) {
 			if err != nil {
 				return err
 			}
-			source := backup.Source{Client: []kgo.Opt{kgo.SeedBrokers(c.cfg[0].KafkaAddr)}, ObjectBytes: 64 << 10}
+			source := backup.Source{Client: c.firstNode(), ObjectBytes: 64 << 10}
 			_, _, err = backup.Backup(c.ctx(), place, source)
 			return errors.Join(err, add(files, vfs.OS(), "backup"))
 		})

@@ -9,20 +9,19 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"net"
-	"sync"
 	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"golang.org/x/sys/unix"
-	"google.golang.org/grpc/test/bufconn"
 
 	"dyno/engine/gossip"
 	"dyno/engine/ids"
 	"dyno/engine/internal/datadir"
 	"dyno/engine/metadata"
 	"dyno/engine/transport/tcp"
+	"dyno/internal/memnet"
 	"dyno/wal/vfs"
 )
 
@@ -46,37 +45,21 @@ func testConfig(t *testing.T, cluster string, node ids.NodeID, id datadir.Identi
 
 // testNetwork connects gates in memory. A dial to an address without a listener gets no answer.
 type testNetwork struct {
-	t         *testing.T
-	listeners sync.Map
-}
-
-type testListener struct{ *bufconn.Listener }
-
-func (l testListener) Accept() (net.Conn, error) {
-	c, err := l.Listener.Accept()
-	if err != nil {
-		return nil, net.ErrClosed
-	}
-	return c, nil
-}
-
-func (n *testNetwork) Listen(addr string) (net.Listener, error) {
-	l := bufconn.Listen(1 << 10)
-	n.listeners.Store(addr, l)
-	return testListener{l}, nil
+	memnet.Network
+	t *testing.T
 }
 
 func (n *testNetwork) Dial(ctx context.Context, addr string) (net.Conn, error) {
-	if l, ok := n.listeners.Load(addr); ok {
-		return l.(*bufconn.Listener).DialContext(ctx)
+	if c, err := n.Network.Dial(ctx, addr); err == nil {
+		return c, nil
 	}
 	<-ctx.Done()
 	return nil, ctx.Err()
 }
 
-// start runs a peer port at addr. The node's configuration lists the nodes 1 and 2 at the addresses "1" and "2".
+// start runs a peer port at addr. The node's configuration lists the nodes 1 and 2 at the addresses ":1" and ":2".
 func (n *testNetwork) start(addr string, cfg *Config) *gate {
-	cfg.Network, cfg.Peers = n, []Peer{{1, "1"}, {2, "2"}}
+	cfg.Network, cfg.Peers = n, []Peer{{1, ":1"}, {2, ":2"}}
 	l, _ := n.Listen(addr)
 	g := newGate(cfg)
 	m := newPortMux(l, g, nil)
@@ -138,7 +121,7 @@ func TestGateConnectsOnlyTheRightNodes(t *testing.T) {
 			n := &testNetwork{t: t}
 			nameA, a := pick()
 			nameB, b := pick()
-			from, to := n.start("1", testConfig(t, nameA, 1, a)), n.start("2", testConfig(t, nameB, 2, b))
+			from, to := n.start(":1", testConfig(t, nameA, 1, a)), n.start(":2", testConfig(t, nameB, 2, b))
 			target := []ids.NodeID{anyNode, 2, 3}[rng.IntN(3)]
 			var want error
 			var refused, got tcp.Refusals
@@ -147,7 +130,7 @@ func TestGateConnectsOnlyTheRightNodes(t *testing.T) {
 			} else if target == 3 {
 				want, refused.WrongNode = tcp.ErrWrongNode, 1
 			}
-			err := reach(from, target, "2", protocols[rng.IntN(len(protocols))])
+			err := reach(from, target, ":2", protocols[rng.IntN(len(protocols))])
 			synctest.Wait()
 			if to.addRefusals(&got); !errors.Is(err, want) || got != refused || len(from.dialled.open) > 0 {
 				t.Fatalf("%s %v dials node %d at node 2 of %s %v: got %v and %+v, want %v", nameA, a, target, nameB, b,
@@ -162,11 +145,11 @@ func TestOlderPeers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for id, allowed := range map[datadir.Identity]bool{blank: true, earlierA: true, clusterA: false} {
 			n := &testNetwork{t: t}
-			g := n.start("1", testConfig(t, "lab", 1, id))
-			n.startOlder("2")
+			g := n.start(":1", testConfig(t, "lab", 1, id))
+			n.startOlder(":2")
 			for _, protocol := range protocols {
-				c, _ := n.Dial(t.Context(), "1")
-				in, out := roundTrip(c, protocol), reach(g, 2, "2", protocol)
+				c, _ := n.Dial(t.Context(), ":1")
+				in, out := roundTrip(c, protocol), reach(g, 2, ":2", protocol)
 				if (in == nil) != allowed || (out == nil) != allowed {
 					t.Errorf("cluster %v, %q: accepted: %v; dialled: %v", id, protocol, in, out)
 				}
@@ -198,7 +181,7 @@ func TestAdoption(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			n := &testNetwork{t: t}
 			for i, id := range c.configured {
-				switch addr := fmt.Sprint(i + 1); id {
+				switch addr := fmt.Sprint(":", i+1); id {
 				case down:
 				case older:
 					n.startOlder(addr)
@@ -208,16 +191,16 @@ func TestAdoption(t *testing.T) {
 					n.start(addr, testConfig(t, "lab", ids.NodeID(i+1), id))
 				}
 			}
-			empty, met := n.start("3", testConfig(t, "lab", 3, blank)), n.start("4", testConfig(t, "lab", 4, c.met))
+			empty, met := n.start(":3", testConfig(t, "lab", 3, blank)), n.start(":4", testConfig(t, "lab", 4, c.met))
 			err := empty.cfg.Dir.Update(func(m *datadir.Meta) { m.Rejoin = c.rejoin })
 			if err != nil {
 				t.Fatal(err)
 			}
 			meet := func() error {
 				if c.dialled {
-					return reach(met, 3, "3", tcp.Magic)
+					return reach(met, 3, ":3", tcp.Magic)
 				}
-				return reach(empty, 4, "4", tcp.Magic)
+				return reach(empty, 4, ":4", tcp.Magic)
 			}
 			began := time.Now()
 			for err = meet(); err != nil && time.Since(began) < 2*time.Minute; err = meet() {
@@ -230,8 +213,8 @@ func TestAdoption(t *testing.T) {
 			if got := empty.identity(); got != c.want || (err == nil) != c.want.Known() {
 				t.Errorf("%s: the node has adopted %+v, want %+v; error %v", name, got, c.want, err)
 			}
-			other := n.start("6", testConfig(t, "lab", 6, datadir.Identity{CreatedMS: 2}))
-			if err := reach(other, 3, "3", tcp.Magic); c.want.Known() && !errors.Is(err, tcp.ErrForeignCluster) {
+			other := n.start(":6", testConfig(t, "lab", 6, datadir.Identity{CreatedMS: 2}))
+			if err := reach(other, 3, ":3", tcp.Magic); c.want.Known() && !errors.Is(err, tcp.ErrForeignCluster) {
 				t.Errorf("%s: a second cluster got %v", name, err)
 			}
 		})
@@ -242,12 +225,12 @@ func TestAdoption(t *testing.T) {
 func TestRestartClosesConnections(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := &testNetwork{t: t}
-		g, first := n.start("1", testConfig(t, "lab", 1, clusterA)), n.start("2", testConfig(t, "lab", 2, clusterA))
+		g, first := n.start(":1", testConfig(t, "lab", 1, clusterA)), n.start(":2", testConfig(t, "lab", 2, clusterA))
 		for _, dir := range []*datadir.Dir{testConfig(t, "lab", 2, clusterA).Dir, first.cfg.Dir} {
-			c, err := g.dial(t.Context(), 2, "2")
+			c, err := g.dial(t.Context(), 2, ":2")
 			later := *first.cfg
 			later.Dir, later.Self.Incarnation = dir, 1
-			if err := errors.Join(err, reach(newGate(&later), 1, "1", gossip.Magic)); err != nil {
+			if err := errors.Join(err, reach(newGate(&later), 1, ":1", gossip.Magic)); err != nil {
 				t.Fatal(err)
 			}
 			if err := roundTrip(c, tcp.Magic); (err != nil) != (dir == first.cfg.Dir) {
@@ -261,9 +244,8 @@ func TestRestartClosesConnections(t *testing.T) {
 func TestSilentPeer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := &testNetwork{t: t}
-		l, _ := n.Listen("2")
-		go func() { _, _ = l.Accept() }()
-		err := reach(n.start("1", testConfig(t, "lab", 1, earlierA)), 2, "2", tcp.Magic)
+		_, _ = n.Listen(":2")
+		err := reach(n.start(":1", testConfig(t, "lab", 1, earlierA)), 2, ":2", tcp.Magic)
 		if !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("got %v, want a timeout", err)
 		}
