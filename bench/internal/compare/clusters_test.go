@@ -370,6 +370,7 @@ func TestLongClustersSettle(t *testing.T) {
 		a := newFakeCluster(t, 1, "a")
 		opt, cfg, _ := clusterComparison(t, a.endpoint(), a.endpoint())
 		cfg.Clusters.Settle, cfg.Clusters.Load.Topic = 18*time.Second, "mine"
+		cfg.Clusters.Load.Capacity = 1e6 // the capacity probe needs a real socket
 		v, err := compare.Run(t.Context(), opt, cfg)
 		if err != nil || len(v.Clusters.Settled) != 2 || v.Clusters.Settled[1].Seconds < 14 || v.Blocks != 2 {
 			t.Fatalf("%+v, %v", v, err)
