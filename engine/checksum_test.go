@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"dyno/engine/ids"
+	"dyno/engine/kafka"
 )
 
 // TestClusterCompare checks that replicas with the same bytes compare equal, whether the bytes are in files, in the WAL
@@ -14,7 +15,12 @@ func TestClusterCompare(t *testing.T) {
 		c := newTestCluster(t, 3, smallLog)
 		c.topic("t", 3, 3)
 		c.topic("other", 1, 2)
-		c.awaitHealthy("t") // so that the producer knows the leader of each partition
+		for _, n := range c.nodes { // the producer skips a partition whose leader it does not know
+			until(t, "the node knows all leaders", func() bool {
+				view, _ := n.backend.Topic("t")
+				return !slices.ContainsFunc(view.Partitions, func(p kafka.PartitionView) bool { return p.Leader == 0 })
+			})
+		}
 		c.produce("t", 0, 3000)
 		client := httpClient(t)
 		compare := func(topic string) []Compared {
