@@ -7,6 +7,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -57,7 +58,7 @@ func TestLongLargeMetadata(t *testing.T) {
 	}
 	for _, transport := range []PeerTransport{TransportTCP, TransportGRPC} {
 		t.Run(string(transport), func(t *testing.T) {
-			simulate(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) { // not in parallel, because each run needs much memory
 				c := newTestCluster(t, 3, auditWithMemory(math.MaxInt64), func(c *Config) {
 					c.PeerTransport = transport
 				})
