@@ -271,7 +271,7 @@ func TestCompactionTurnedOffDuringWait(t *testing.T) {
 func TestOffsetsSwitchToCompaction(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		fourth := freeAddr(t)
-		c := newTestCluster(t, 3, func(cfg *Config) {
+		c := newTestCluster(t, 3, largeLog, func(cfg *Config) {
 			cfg.Peers, cfg.Limits.RetentionEvery = append(cfg.Peers, Peer{Node: 4, Raft: fourth}), 50*time.Millisecond
 			cfg.Broker = map[string]string{"offsets.topic.num.partitions": "1"}
 		})

@@ -97,7 +97,7 @@ func TestStartWaitsForSpace(t *testing.T) {
 // A follower stores and offloads batches that exceed its own segments.
 func TestFollowerWithSmallSegments(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		c := newTestCluster(t, 2)
+		c := newTestCluster(t, 2, largeLog)
 		c.topic("t", 1, 2)
 		small := c.nodes[0].meta.Image().Topics()[0].Partitions[0].Replicas[1].Node
 		c.stop(small)

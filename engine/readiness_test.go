@@ -15,6 +15,7 @@ func TestReadyOnceCaughtUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newStoppedCluster(t, localPeers(t, 3), 3)
 		for i := range c.cfg {
+			largeLog(&c.cfg[i])
 			c.cfg[i].WAL.TailBytes, c.cfg[i].Limits.CatchUpBytesPerSecond = 64<<10, 1<<20
 		}
 		c.start(c.all()...)

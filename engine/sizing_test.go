@@ -38,7 +38,7 @@ func TestMemoryLimit(t *testing.T) {
 // A node starts with any memory limit, and the Kafka server gets the derived budgets.
 func TestLittleMemoryLimitsFetches(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		b := newTestNode(t, func(c *Config) { c.Limits.MemoryBytes = 1 })
+		b := newTestNode(t, largeLog, func(c *Config) { c.Limits.MemoryBytes = 1 })
 		id := b.topic("t", 1).ID
 		cl := b.client(byName())
 		for n := range uint64(3) {

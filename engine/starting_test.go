@@ -52,7 +52,7 @@ func (f slowFile) ReadDirect(b []byte, at int64) (int, error) {
 func TestHTTPWhileLogIsRead(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		l := &slowLog{blocked: make(chan struct{}), release: make(chan struct{})}
-		b := newTestNode(t, func(c *Config) { l.FS, c.FS = c.FS, l })
+		b := newTestNode(t, largeLog, func(c *Config) { l.FS, c.FS = c.FS, l })
 		b.topic("s", 1)
 		for range 3 {
 			b.produce("s", 0, strings.Repeat("x", 900_000)) // two segments

@@ -66,9 +66,15 @@ func testLog() WALConfig {
 		return WALConfig{SegmentBytes: 64 << 10, BudgetBytes: 1 << 20, SpareSegments: 1, MoveEvery: time.Millisecond,
 			TailBytes: 64 << 10}
 	}
-	// With segments of 2 MiB or more, each start of a node allocates 6 MiB to get a write buffer in huge pages.
-	return WALConfig{SegmentBytes: 2<<20 - 64<<10, BudgetBytes: 1 << 30}
+	return largeWAL
 }
+
+// largeWAL has segments just below 2 MiB. With larger segments, each start of a node allocates 6 MiB to get a write
+// buffer in huge pages.
+var largeWAL = WALConfig{SegmentBytes: 2<<20 - 64<<10, BudgetBytes: 1 << 30}
+
+// largeLog makes the WAL accept large batches even with DYNO_SMALL_LOG=1.
+func largeLog(c *Config) { c.WAL = largeWAL }
 
 // smallLog makes the WAL so small that its segments are offloaded constantly.
 func smallLog(c *Config) {
