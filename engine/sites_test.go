@@ -30,6 +30,7 @@ func TestSites(t *testing.T) {
 		}
 		c.produce("t", 0, 100)
 		c.wantTwoSitesEnforced()
+		c.awaitRedirectsTo(3)
 		near := c.client(withoutDelay(t), kgo.ConsumeTopics("t"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
 			kgo.Rack("b/1"))
 		until(t, "a consumer in site b fetches from the local replica", func() bool {
@@ -83,6 +84,15 @@ func TestSites(t *testing.T) {
 		}
 		c.wantRecords(102)
 	})
+}
+
+// awaitRedirectsTo waits until any leader of topic t may redirect consumers to a node. A consumer that arrives earlier
+// reads all records from the leader, and stays there while the partition is idle.
+func (c *testCluster) awaitRedirectsTo(id ids.NodeID) {
+	c.awaitHealthy("t")
+	for _, n := range c.nodes {
+		until(c.t, "the node serves consumers", func() bool { return n.backend.Health.Of(id).ServesConsumers() })
+	}
 }
 
 // wantRecords checks that topic t contains records 0 to n-1. It ignores the records with value "no".
