@@ -4,8 +4,9 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"dyno/engine/ids"
-	"dyno/engine/kafka"
 )
 
 // TestClusterCompare checks that replicas with the same bytes compare equal, whether the bytes are in files, in the WAL
@@ -15,13 +16,21 @@ func TestClusterCompare(t *testing.T) {
 		c := newTestCluster(t, 3, smallLog)
 		c.topic("t", 3, 3)
 		c.topic("other", 1, 2)
-		for _, n := range c.nodes { // the producer skips a partition whose leader it does not know
-			until(t, "the node knows all leaders", func() bool {
-				view, _ := n.backend.Topic("t")
-				return !slices.ContainsFunc(view.Partitions, func(p kafka.PartitionView) bool { return p.Leader == 0 })
-			})
+		var records []*kgo.Record // other partitioners would skip a partition during its election
+		for i, value := range numbered(3000, 1) {
+			records = append(records, &kgo.Record{Topic: "t", Partition: int32(i % 3), Value: []byte(value)})
 		}
-		c.produce("t", 0, 3000)
+		producer := c.newProducer(kgo.RecordPartitioner(kgo.ManualPartitioner()))
+		if err := producer.ProduceSync(c.ctx(), records...).FirstErr(); err != nil {
+			t.Fatal(err)
+		}
+		for _, n := range c.nodes { // a follower learns of a commit later, and empty ranges compare equal
+			for p := range ids.Partition(3) {
+				until(t, "the replica has committed its records", func() bool {
+					return n.replicas.Directory.ByName("t", p).Offsets().HighWatermark == 1000
+				})
+			}
+		}
 		client := httpClient(t)
 		compare := func(topic string) []Compared {
 			t.Helper()
