@@ -17,13 +17,14 @@ import (
 )
 
 const benchLong = `Measure this dyno in its steady state. Each repetition starts fresh brokers and fills them until WAL
-reclaim and retention are both active. It then measures records/s at full load, and response times at half of that rate.
-A consumer verifies every record during the load. To finish in 3 minutes, the benchmark scales down the WAL budget,
-segment.bytes and the retention interval. Each node retains at least three times its WAL budget.
+reclaim and retention are both active. It then measures three loads: the full load, a medium load at half of that rate,
+and a light load of 500 records/s, or a tenth of the full rate if that is less. A consumer verifies every record. To
+finish in 3 minutes, the benchmark scales down the WAL budget, segment.bytes and the retention interval. Each node
+retains at least three times its WAL budget.
 
-The command prints the throughput, the response times, the disk traffic and the outcome of the verification. It says
-whether the brokers reached the steady state, and compares the figures with the last result that used the same settings
-on this machine. The result and its HTML report go to results/local unless --record is given.
+The command prints the rate, the response times and the share of the cores for each load, and the change since the last
+result with the same settings on this machine. The HTML report has all other measurements. The result and its report go
+to results/local unless --record is given.
 
 The suite "peers" compares only dyno's WAL with the logs of etcd and HashiCorp, like dyno experiment fsync --only peers.
 Of the measurement flags, this suite accepts only --repetitions (default 10) and --seed.
@@ -91,8 +92,8 @@ func newBenchCommand() *cobra.Command {
 	f.DurationVar(&cfg.Window, "window", 0,
 		"measurement window of one repetition (default 15s, 5s with --burst, 10m with --full-size)")
 	f.DurationVar(&cfg.HalfWindow, "half-window", 0,
-		"measurement window at half load (default --window if given, else 5s, or 1m with --full-size)")
-	f.DurationVar(&cfg.Warmup, "warmup", 0, "warm-up before each window (default 2s)")
+		"window of the medium and the light load (default --window if given, else 5s, or 1m with --full-size)")
+	f.DurationVar(&cfg.Warmup, "warmup", 0, "warm-up before each window, halved for the light load (default 2s)")
 	f.Int32Var(&budgetMiB, "wal-budget", 0,
 		"WAL budget of each node in MiB (default 512, less with more than 3 nodes, 4096 with --full-size)")
 	f.BoolVar(&cfg.FullSize, "full-size", false, "do not scale down the WAL budget, and measure for 10 minutes")

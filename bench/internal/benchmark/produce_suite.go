@@ -24,14 +24,14 @@ import (
 const (
 	suiteName     = "produce"
 	suiteQuestion = "How many durable records a second do these brokers take at full load, " +
-		"and how long does a record wait at half load?"
+		"and how long does a record wait at light and medium load?"
 )
 
 // expectation returns the expected outcome of a run, based on the recorded results that have the same settings.
 func (c *SuiteConfig) expectation() string {
 	text := "Every acknowledged record is read back once and in order."
 	if !c.Burst {
-		return text + " WAL reclaim and retention are active in every timed window."
+		return text + " WAL reclaim and retention are active at full and medium load."
 	}
 	if c.RecordBytes != 1024 || c.Acks != "all" {
 		return text
@@ -39,10 +39,10 @@ func (c *SuiteConfig) expectation() string {
 	switch c.Nodes {
 	case 1:
 		text += " One broker that shares two cores with the client takes 300,000 to 900,000 records/s of 1 KiB, " +
-			"depending on the disk; p99 is 5 to 20 ms at half load."
+			"depending on the disk; p99 is 5 to 20 ms at medium load."
 	case 3:
 		text += " Three brokers that share two cores and one disk with the client take 130,000 to 260,000 records/s " +
-			"of 1 KiB, depending on the disk; p99 is 25 to 85 ms at half load."
+			"of 1 KiB, depending on the disk; p99 is 25 to 85 ms at medium load."
 	}
 	return text
 }
@@ -58,7 +58,7 @@ type SuiteConfig struct {
 	Repetitions int           // number of measurements at each load level; default 3
 	Warmup      time.Duration // default 2 s
 	Window      time.Duration // measurement window; default 15 s, 5 s with Burst, 10 min with FullSize
-	HalfWindow  time.Duration // timed window at half load; defaults to Window if set, else to 5 s (1 min with FullSize)
+	HalfWindow  time.Duration // window at medium and light load; default Window if set, else 5 s (1 min with FullSize)
 	Seed        uint64        // seed of the first repetition; default 1
 	Profile     bool          // add one run with profiling, whose measurements are discarded
 
@@ -184,16 +184,30 @@ func (c *SuiteConfig) spec() lab.LoadSpec {
 	}
 }
 
+// pacedArms lists the loads with a fixed rate, in the order in which they follow the full load.
+var pacedArms = [...]string{conclusion.ArmHalf, conclusion.ArmLight}
+
+// lightRate is the rate of the light load in records/s. It is a constant, so that runs can compare their latencies.
+const lightRate = 500
+
+// pacedSpec changes spec into one of pacedArms, for brokers that accept at most the full rate.
+func (c *SuiteConfig) pacedSpec(spec lab.LoadSpec, arm string, full float64) lab.LoadSpec {
+	spec.Rate, spec.Warmup, spec.Window = full/2, c.Warmup, c.HalfWindow
+	if arm == conclusion.ArmLight { // No queue has to build up, so a shorter warm-up suffices.
+		spec.Rate, spec.Warmup = min(lightRate, full/10), c.Warmup/2
+	}
+	return spec
+}
+
 // suite holds the state of a running produce benchmark. It is not safe for concurrent use.
 type suite struct {
 	*lab.Execution
 	cfg      *SuiteConfig
 	capacity float64 // most recently measured maximum rate of the load generator
 
-	// These fields collect the measurements at half load in a steady-state run. The Execution does not record these
+	// paced collects the measurements of pacedArms in a steady-state run. The Execution does not record these
 	// measurements, because they are taken as part of each full-load repetition; see measureSteady.
-	halves     []record.Repetition
-	halfPhases []string
+	paced [len(pacedArms)]pacedLoad
 }
 
 // RunSuite runs the produce suite, writes a result directory and prints the table. Even if ctx is cancelled, it stops
@@ -253,7 +267,7 @@ func (s *suite) experiment() *lab.Experiment {
 			Measure: s.measureSteady}}
 		return e
 	}
-	for _, arm := range []string{conclusion.ArmSaturate, conclusion.ArmHalf} {
+	for _, arm := range append([]string{conclusion.ArmSaturate}, pacedArms[:]...) {
 		e.Cells = append(e.Cells, lab.Cell{Arm: arm, Params: s.cfg.params(), Repetitions: s.cfg.Repetitions,
 			Measure: func(ctx context.Context, b *lab.CellEnv) error { return s.measureBurst(ctx, b, arm) }})
 	}
@@ -261,7 +275,7 @@ func (s *suite) experiment() *lab.Experiment {
 }
 
 // turnsOf lists the repetitions in execution order. The saturating repetitions come first, because their median
-// throughput determines the rate of all half-load repetitions. The two loads are not compared with each other, so
+// throughput determines the rates of all other repetitions. The loads are not compared with each other, so
 // machine drift between them is harmless.
 func turnsOf(e *lab.Experiment, seed uint64) (turns []lab.Turn) {
 	for i, c := range e.Cells {
@@ -277,15 +291,16 @@ func turnsOf(e *lab.Experiment, seed uint64) (turns []lab.Turn) {
 // directory that the publish method reads.
 func (s *suite) measureBurst(ctx context.Context, b *lab.CellEnv, arm string) error {
 	spec := s.cfg.spec()
-	if arm == conclusion.ArmHalf {
+	if arm != conclusion.ArmSaturate {
 		most, ok := b.Earlier(conclusion.ArmSaturate, "throughput")
 		if !ok {
 			b.Rep.Status, b.Rep.Problem = record.Invalid,
-				"no saturating repetition was valid, so the half-load rate is unknown"
+				"no saturating repetition was valid, so the rate of this load is unknown"
 			return nil
 		}
 		// Reuse the load generator's maximum rate, which was measured with the same records and clients at full load.
-		spec.Rate, spec.Capacity = most/2, s.capacity
+		spec.Capacity = s.capacity
+		spec = s.cfg.pacedSpec(spec, arm, most)
 	}
 	spec.Out = conclusion.RepDir(s.files(), arm, b.Rep.Number)
 	if err := os.MkdirAll(spec.Out, 0o755); err != nil {
@@ -374,7 +389,7 @@ func (s *suite) fetchProfiles(ctx context.Context, admin, into string) error {
 }
 
 // suiteVerdict judges a run. The verdict is record.Failed if any repetition violated a guarantee. It is record.Invalid
-// if the full load or the half load lacks a majority of valid repetitions, and record.OK otherwise. An invalid
+// if the full load or the medium load lacks a majority of valid repetitions, and record.OK otherwise. An invalid
 // repetition is reported and left out of the statistics, but does not invalidate the run by itself.
 func suiteVerdict(run *record.Run) record.Verdict {
 	v := record.Verdict{Result: record.OK}
@@ -391,7 +406,7 @@ func suiteVerdict(run *record.Run) record.Verdict {
 				unsaid = append(unsaid, text)
 			}
 		}
-		if !conclusion.MostlyGood(&arm) {
+		if arm.Name != conclusion.ArmLight && !conclusion.MostlyGood(&arm) {
 			v.Result = record.Invalid
 		}
 	}
@@ -411,7 +426,7 @@ func suiteVerdict(run *record.Run) record.Verdict {
 func (s *suite) publish() (*record.Run, error) {
 	run := s.Result()
 	if !s.cfg.Burst {
-		s.addHalves(run)
+		s.addPaced(run)
 	}
 	run.Kind, run.Verdict = record.KindSuite, suiteVerdict(run)
 	s.Lab.Finish(run)
@@ -424,15 +439,13 @@ func (s *suite) publish() (*record.Run, error) {
 	if err != nil {
 		return nil, err
 	}
+	cautions := run.Notes // The note that keepFiles adds is only for the report.
 	where, err := s.Seal(run, suiteName, func(dir *record.Dir) error { return s.keepFiles(run, dir.Path()) })
 	if err != nil {
 		return nil, err
 	}
 	w := s.Lab.Opt.Out
-	if err := conclusion.WriteTable(w, run); err != nil {
-		return nil, err
-	}
-	if err := report.WriteStages(w, run, filepath.Join(results, run.ID)); err != nil {
+	if err := conclusion.WriteSummary(w, run, cautions); err != nil {
 		return nil, err
 	}
 	if last == nil {
@@ -445,8 +458,8 @@ func (s *suite) publish() (*record.Run, error) {
 }
 
 // keepFiles copies the latency logs of all repetitions into the result directory, so that the report can combine them.
-// It also copies all files of the median half-load repetition to the top level of that directory, where tools and the
-// report expect them. If no half-load repetition is valid, it uses the median saturating repetition.
+// It also copies all files of the median medium-load repetition to the top level of that directory, where tools and the
+// report expect them. If no medium-load repetition is valid, it uses the median saturating repetition.
 func (s *suite) keepFiles(run *record.Run, result string) error {
 	reps := filepath.Join(result, conclusion.RepsDir)
 	if err := os.CopyFS(reps, os.DirFS(s.files())); err != nil {

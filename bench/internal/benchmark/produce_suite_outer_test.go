@@ -22,7 +22,7 @@ import (
 
 func TestSuiteOnAFakeBroker(t *testing.T) {
 	if testing.Short() {
-		t.Skip("runs two windows of 2.5 s")
+		t.Skip("runs three windows of 2.5 s")
 	}
 	opt := labtest.FakeLab(t, labtest.FakeGood)
 	cfg := labtest.FakeSuite()
@@ -63,7 +63,7 @@ func TestSuiteOnAFakeBroker(t *testing.T) {
 		got.Arm(conclusion.ArmSaturate).Values("throughput"); half[0] != full[0]/2 {
 		t.Errorf("offered %v, half of %v was wanted", half, full)
 	}
-	// The half load has a fixed rate, so its generator ran at raised priority, or else the result has a caution.
+	// The medium load has a fixed rate, so its generator ran at raised priority, or else the result has a caution.
 	if nice, told := got.Config["generator_nice"], strings.Contains(strings.Join(got.Notes, "\n"),
 		"runs at normal priority"); (nice == float64(process.PriorityNice)) == told {
 		t.Errorf("generator_nice %v, notes %q", nice, got.Notes)
@@ -75,8 +75,8 @@ func TestSuiteOnAFakeBroker(t *testing.T) {
 		}
 	}
 	out := opt.Out.(*strings.Builder).String()
-	for _, word := range []string{"throughput", "p99.9 response", "lost", "disk syncs", "Records safe", "report.html",
-		"No earlier valid result"} {
+	for _, word := range []string{"records/s", "p99.9 ms", "% of the cores", "light load", "Records safe",
+		"report.html", "No earlier valid result"} {
 		if !strings.Contains(out, word) {
 			t.Errorf("the table lacks %q:\n%s", word, out)
 		}
@@ -159,12 +159,17 @@ func TestLongSuiteReachesTheSteadyState(t *testing.T) {
 	}
 	half := run.Arm(conclusion.ArmHalf).Repetitions[0]
 	if full.Status == record.OK && half.Values["offered"] != full.Values["throughput"]/2 {
-		t.Errorf("half load %+v after %v records/s", half, full.Values["throughput"])
+		t.Errorf("medium load %+v after %v records/s", half, full.Values["throughput"])
+	}
+	light := run.Arm(conclusion.ArmLight).Repetitions[0]
+	if full.Status == record.OK && (light.Order != 3 || light.Values[conclusion.ValueUsed] <= 0 ||
+		light.Values["offered"] != min(500, full.Values["throughput"]/10)) {
+		t.Errorf("light load %+v after %v records/s", light, full.Values["throughput"])
 	}
 	page := reporttest.DrawnReport(t, filepath.Join(opt.Results, run.ID), "")
-	staged := strings.Contains(page, `id="stages"`) && strings.Contains(fmt.Sprint(opt.Out), "full load, slowest 1 %")
+	staged := strings.Contains(page, `id="stages"`) && strings.Contains(page, "full load, slowest 1 %")
 	if full.Status == record.OK && !staged {
-		t.Errorf("the report or the output lacks the stages %v", full.Stages)
+		t.Errorf("the report lacks the stages %v", full.Stages)
 	}
 	charted := strings.Contains(page, `id="throughput"`)
 	if !strings.Contains(page, "--wal-budget 128") || full.Status == record.OK && !charted {

@@ -26,31 +26,45 @@ func (s *suite) trial(b *lab.CellEnv, spec lab.LoadSpec) (*lab.Trial, error) {
 	return t, t.PastBudget(s.cfg.storage(), "")
 }
 
-// measureSteady runs one measurement at full load and one at half load. Both measurements use the same brokers, because
-// preloading the brokers with records takes as long as a measurement. The second measurement produces at half of the
-// rate that the first reached.
+// pacedLoad holds the repetitions of a load with a fixed rate, and the WAL's activities during these repetitions.
+type pacedLoad struct {
+	reps   []record.Repetition
+	phases []string
+}
+
+// measureSteady runs one measurement at full load, and then one for each of pacedArms. All measurements use the same
+// brokers, because preloading the brokers with records takes as long as a measurement.
 func (s *suite) measureSteady(ctx context.Context, b *lab.CellEnv) error {
 	t, err := s.trial(b, s.cfg.spec())
 	if err != nil {
 		return err
 	}
-	half := record.Repetition{Number: b.Rep.Number, Seed: b.Seed, Status: record.Invalid, Values: map[string]float64{},
-		Problem: "the preceding full load is not valid, so the half-load rate is unknown"}
+	for i := range s.paced {
+		s.paced[i].reps = append(s.paced[i].reps, record.Repetition{Number: b.Rep.Number, Seed: b.Seed,
+			Status: record.Invalid, Values: map[string]float64{},
+			Problem: "not run, because an earlier load is not valid"})
+	}
 	err = t.WithCluster(ctx, func(ctx context.Context, c *process.Cluster) (err error) {
 		b.Phase, err = s.loadOnce(ctx, t, c, conclusion.ArmSaturate, b.Rep)
 		if err != nil || b.Rep.Status != record.OK {
 			return err
 		}
-		t.Name = fmt.Sprintf("%s, repetition %d", conclusion.ArmTitle(conclusion.ArmHalf), half.Number)
-		t.Fill, t.Spec.Rate, t.Spec.Window = 0, b.Rep.Values["throughput"]/2, s.cfg.HalfWindow
-		half.Status, half.Problem = record.OK, ""
-		phase, err := s.loadOnce(ctx, t, c, conclusion.ArmHalf, &half)
-		if phase != "" && !slices.Contains(s.halfPhases, phase) {
-			s.halfPhases = append(s.halfPhases, phase)
+		for i, arm := range pacedArms {
+			load := &s.paced[i]
+			rep := &load.reps[len(load.reps)-1]
+			t.Name = fmt.Sprintf("%s, repetition %d", conclusion.ArmTitle(arm), rep.Number)
+			t.Fill, t.Spec = 0, s.cfg.pacedSpec(t.Spec, arm, b.Rep.Values["throughput"])
+			rep.Status, rep.Problem = record.OK, ""
+			phase, err := s.loadOnce(ctx, t, c, arm, rep)
+			if phase != "" && !slices.Contains(load.phases, phase) {
+				load.phases = append(load.phases, phase)
+			}
+			if err != nil || rep.Status == record.Failed {
+				return err
+			}
 		}
-		return err
+		return nil
 	})
-	s.halves = append(s.halves, half)
 	if errors.Is(err, process.ErrStart) {
 		return fmt.Errorf("%w (use --burst if the dyno binary does not support the steady-state settings)", err)
 	}
@@ -85,15 +99,19 @@ func (s *suite) loadOnce(ctx context.Context, t *lab.Trial, c *process.Cluster, 
 	return m.Watch.Phase(), err
 }
 
-// addHalves adds the half-load repetitions to the result. Each of them ran directly after the full-load repetition that
-// has the same number.
-func (s *suite) addHalves(run *record.Run) {
-	for i := range s.halves {
-		run.Arms[0].Repetitions[i].Order, s.halves[i].Order = 2*i+1, 2*i+2
+// addPaced adds the repetitions of pacedArms to the result. Each of them ran after the full-load repetition that has
+// the same number.
+func (s *suite) addPaced(run *record.Run) {
+	for i, load := range s.paced {
+		arm := record.Arm{Name: pacedArms[i], Params: s.cfg.params(), Repetitions: load.reps}
+		if len(load.phases) > 0 {
+			arm.Observed = map[string]string{conclusion.ObservedPhase: strings.Join(load.phases, ",")}
+		}
+		run.Arms = append(run.Arms, arm)
 	}
-	arm := record.Arm{Name: conclusion.ArmHalf, Params: s.cfg.params(), Repetitions: s.halves}
-	if len(s.halfPhases) > 0 {
-		arm.Observed = map[string]string{conclusion.ObservedPhase: strings.Join(s.halfPhases, ",")}
+	for i, arm := range run.Arms {
+		for n := range arm.Repetitions {
+			arm.Repetitions[n].Order = n*len(run.Arms) + i + 1
+		}
 	}
-	run.Arms = append(run.Arms, arm)
 }

@@ -1,6 +1,7 @@
 package benchmark
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -45,9 +46,17 @@ func TestOnlyTheSteadyStateIsCalledSustained(t *testing.T) {
 			}
 		})
 		var out strings.Builder
-		if err := conclusion.WriteTable(&out, run); err != nil {
+		if err := conclusion.WriteSummary(&out, run, nil); err != nil {
 			t.Fatal(err)
 		}
+		if strings.Contains(out.String(), "Not the steady state") == c.sustained {
+			t.Errorf("want sustained %v:\n%s", c.sustained, &out)
+		}
+		answer := conclusion.AnswerOf(run, nil, nil) // The report begins with the answer.
+		for _, j := range answer.Judgements {
+			fmt.Fprintln(&out, j.Title+":", j.Why)
+		}
+		fmt.Fprintln(&out, answer.Figures)
 		words := strings.Join(strings.Fields(out.String()), " ")
 		if !strings.Contains(words, c.want) || strings.Contains(words, "sustained") != c.sustained {
 			t.Errorf("want %q, and sustained %v:\n%s", c.want, c.sustained, &out)

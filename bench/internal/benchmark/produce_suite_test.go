@@ -68,8 +68,9 @@ func TestEveryHalfFollowsTheLastSaturate(t *testing.T) {
 	for _, turn := range turnsOf((&suite{cfg: &SuiteConfig{Repetitions: 2, Burst: true}}).experiment(), 7) {
 		names = append(names, fmt.Sprint(turn.Name, " ", turn.Seed))
 	}
-	if want := []string{"full load, repetition 1 7", "full load, repetition 2 8", "half load, repetition 1 7",
-		"half load, repetition 2 8"}; !slices.Equal(names, want) {
+	if want := []string{"full load, repetition 1 7", "full load, repetition 2 8", "medium load, repetition 1 7",
+		"medium load, repetition 2 8", "light load, repetition 1 7",
+		"light load, repetition 2 8"}; !slices.Equal(names, want) {
 		t.Errorf("%q, want %q", names, want)
 	}
 }
@@ -108,7 +109,7 @@ func TestChangeComparesTheSameThing(t *testing.T) {
 		if err := conclusion.WriteChange(&b, now, c.then); err != nil {
 			t.Fatal(err)
 		}
-		if table, tail := strings.Contains(b.String(), "half load: p99"),
+		if table, tail := strings.Contains(b.String(), "medium load: p99"),
 			strings.Contains(b.String(), "+100.0 %"); table != c.table || tail != c.tail {
 			t.Errorf("%s:\n%s", name, b.String())
 		}

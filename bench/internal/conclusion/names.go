@@ -35,6 +35,7 @@ const (
 
 	ArmSaturate = "saturate" // the benchmark suite's saturating load
 	ArmHalf     = "half"     // an open-loop load at half of the saturated rate
+	ArmLight    = "light"    // an open-loop load at a rate at which records rarely queue
 )
 
 // These values are measured after the WAL has reached its size budget.

@@ -10,7 +10,6 @@ import (
 
 	"dyno/bench/record"
 	"dyno/bench/stats"
-	"dyno/internal/textfile"
 )
 
 // change is the difference in one measured quantity between a run and an earlier run.
@@ -27,6 +26,25 @@ func (c change) describe(then string) string {
 		return fmt.Sprintf("%s in %s, %s", c.then, then, c.word)
 	}
 	return fmt.Sprintf("%+.1f %% vs. %s: %s", 100*(c.ratio-1), then, c.word)
+}
+
+func (c change) title(run *record.Run) string {
+	return ArmTitle(c.arm) + ": " + TitleOf(unitOf(run, c.measure))
+}
+
+func (c change) percent() string {
+	if c.ratio == 0 {
+		return "-"
+	}
+	return fmt.Sprintf("%+.1f %%", 100*(c.ratio-1))
+}
+
+// isKey reports whether the change belongs in the printed summary.
+func (c change) isKey() bool {
+	if c.arm == ArmSaturate {
+		return c.measure == "throughput" || c.measure == "broker_cpu"
+	}
+	return c.measure == "response_p99"
 }
 
 // changesOf compares the key quantities of two runs by their medians. It covers each configuration that has the same
@@ -62,7 +80,7 @@ func changesOf(now, then *record.Run) (list []change) {
 	return list
 }
 
-// WriteChange prints a comparison of a run with an earlier run on the same machine.
+// WriteChange prints the key changes since an earlier run on the same machine.
 func WriteChange(w io.Writer, now, then *record.Run) error {
 	if !Comparable(now, then) {
 		why := "had different settings"
@@ -73,13 +91,10 @@ func WriteChange(w io.Writer, now, then *record.Run) error {
 		return err
 	}
 	fmt.Fprintf(w, "\nCompared with the last run, %s (commit %.10s):\n", then.ID, then.Commit.Hash)
-	const titleWidth = 44 // leaves room for the longest remark
-	changes := ChangeRows(now, then)
-	rows := [][]string{changes[0]}
-	for _, row := range changes[1:] {
-		for _, part := range textfile.Wrap(row[0], titleWidth) {
-			row[0] = "  " + part
-			rows, row = append(rows, row), make([]string, len(row))
+	var rows [][]string
+	for _, c := range changesOf(now, then) {
+		if c.isKey() {
+			rows = append(rows, []string{"  " + c.title(now), c.then + " to " + c.now, c.percent(), c.word})
 		}
 	}
 	if err := WriteRows(w, 3, 0, rows); err != nil {
@@ -103,20 +118,14 @@ func unitOf(run *record.Run, measure string) record.Unit {
 func ChangeRows(now, then *record.Run) [][]string {
 	rows := [][]string{{"", "last run", "this run", "change", ""}}
 	for _, c := range changesOf(now, then) {
-		percent := "-"
-		if c.ratio > 0 {
-			percent = fmt.Sprintf("%+.1f %%", 100*(c.ratio-1))
-		}
-		title := ArmTitle(c.arm) + ": " + TitleOf(unitOf(now, c.measure))
-		rows = append(rows, []string{title, c.then, c.now, percent, c.word})
+		rows = append(rows, []string{c.title(now), c.then, c.now, c.percent(), c.word})
 	}
 	return rows
 }
 
 // ChangeCautions returns the caveats that apply to a comparison of two runs.
 func ChangeCautions(now, then *record.Run) []string {
-	list := []string{"This compares two single runs. Even two runs of the same commit differ, because the state of " +
-		"the machine changes between them."}
+	list := []string{"This compares two single runs, which differ even for one commit, because the machine varies."}
 	return slices.Concat(list, incomparable(now, then), now.Environment.Cautions(&then.Environment))
 }
 

@@ -32,6 +32,7 @@ var quantities = []Quantity{
 	{"records_per_sync", "records", "", "records/sync", 1, "%.1f"},
 	{"broker_cpu", "cpu-s/Mrecord", "lower", "broker cpu-s/M", 1, "%.2f"},
 	{"client_cpu", "cpu-s/Mrecord", "lower", "client cpu-s/M", 1, "%.2f"},
+	{ValueUsed, "share", "", "% of the cores", 100, "%.0f"},
 	{"disk_bytes", "B/payload-B", "lower", "disk B/B", 1, "%.2f"},
 	{"broker_rss", "B", "lower", "RSS MiB", 1.0 / Mib, "%.0f"},
 	{"entries_per_proposal", "entries", "", "entries/proposal", 1, "%.1f"},
@@ -135,7 +136,7 @@ var LoadUnits = UnitsOf(
 	"duplicated", "reordered", "corrupted", "fsyncs", "fsync_mean", "entries_per_sync", "records_per_sync",
 	"broker_cpu", "client_cpu", "objects_per_batch", "wal_bytes", "disk_bytes", "wal_allocated", "broker_rss",
 	"entries_per_proposal", "proposals_per_batch", "polls", "mutex_wait", "broker_cpu_1", "broker_cpu_2",
-	"broker_cpu_3", ValueOther, ValueStolen,
+	"broker_cpu_3", ValueUsed, ValueOther, ValueStolen,
 )
 
 // SustainedUnits declares the units of the values that a lab.Trial reports if Trial.Sustained is set.
@@ -194,6 +195,7 @@ var terms = map[string]term{
 	"proposals_per_batch":       {"Raft proposals per batch", "below 1 if batches are replicated together"},
 	"polls":                     {"timer polls", "timer-driven checks for work; 0 if a broker is event-driven"},
 	"mutex_wait":                {"lock wait", "time that the brokers' goroutines waited for mutexes"},
+	ValueUsed:                   {"cores used", "the share of the machine that the brokers and the client used"},
 	"other_cpu":                 {"CPU taken by other work", "not used by the brokers or the load generator"},
 	"stolen_cpu":                {"CPU taken by the hypervisor", "steal time, used by other virtual machines"},
 	"offered":                   {"offered", "records scheduled per second"},

@@ -44,11 +44,12 @@ func NotSteadyState(values map[string]float64) string {
 }
 
 // steadyStateOf judges whether WAL reclaim and retention were active during every valid measurement of a benchmark.
+// It omits the light load, which writes too little to fill a segment in its window.
 func steadyStateOf(run *record.Run) Judgement {
 	windows, shifted := 0, 0
 	for _, arm := range run.Arms {
 		for _, rep := range arm.Repetitions {
-			if rep.Status != record.OK {
+			if rep.Status != record.OK || arm.Name == ArmLight {
 				continue
 			}
 			if why := NotSteadyState(rep.Values); why != "" {
@@ -65,7 +66,8 @@ func steadyStateOf(run *record.Run) Judgement {
 		return Judgement{record.Unclear, "Not the steady state", "no repetition is valid"}
 	}
 	j := Judgement{record.OK, "Steady state",
-		fmt.Sprintf("WAL reclaim and retention were active in every timed window (%s)", StorageText(run.Config))}
+		"WAL reclaim and retention were active in every window at full and medium load (" +
+			StorageText(run.Config) + ")"}
 	if shifted > 0 {
 		j.Why += fmt.Sprintf("; throughput or latency still shifted in %d of %d windows", shifted, windows)
 	}

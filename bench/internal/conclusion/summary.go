@@ -72,19 +72,17 @@ func BriefOf(run *record.Run, v *Verdict) Brief {
 	return b
 }
 
-// suiteAnswer summarizes a benchmark suite by its throughput at full load and its p99 response time at half load.
+// suiteAnswer summarizes a benchmark suite by its throughput at full load and its p99 at the fixed rates.
 func suiteAnswer(run, last *record.Run) Answer {
 	a := Answer{Title: "Benchmark of dyno: " + settingsOf(run), Result: run.Verdict.Result}
-	half := ""
-	if a := run.Arm(ArmHalf); a != nil && len(a.Values("throughput")) > 0 {
-		half = ", " + Grouped(stats.Median(a.Values("throughput"))) + " records/s"
+	p99 := func(arm string) Headline {
+		return headline(run, last, arm, "response_p99", "ms p99",
+			loadText(run, arm)+": 99 of 100 records are acknowledged within this time")
 	}
-	for _, f := range []struct{ arm, measure, unit, about string }{
-		{ArmSaturate, "throughput", "records/s", "at full load: the maximum rate that the brokers accept"},
-		{ArmHalf, "response_p99", "ms p99",
-			"at half load" + half + ": 99 of 100 records are acknowledged within this time"},
-	} {
-		a.Figures = append(a.Figures, headline(run, last, f.arm, f.measure, f.unit, f.about))
+	a.Figures = []Headline{headline(run, last, ArmSaturate, "throughput", "records/s",
+		loadText(run, ArmSaturate)+": the maximum rate that the brokers accept"), p99(ArmHalf)}
+	if run.Arm(ArmLight) != nil {
+		a.Figures = append(a.Figures, p99(ArmLight))
 	}
 	speed := speedOf(run)
 	if speed.Result != record.OK {
@@ -239,6 +237,7 @@ const disturbed = 0.15
 
 // These names identify shares of the machine's CPU time during a measurement window.
 const (
+	ValueUsed   = "used_cpu"
 	ValueOther  = "other_cpu"
 	ValueStolen = "stolen_cpu"
 )

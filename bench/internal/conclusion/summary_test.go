@@ -103,7 +103,7 @@ func TestHeadlines(t *testing.T) {
 	}
 	run.Arms[1].Repetitions = nil
 	if got := AnswerOf(run, nil, last).Figures[1]; got.Value != "-" || got.Result != record.Invalid {
-		t.Errorf("without a half load: %+v", got)
+		t.Errorf("without a medium load: %+v", got)
 	}
 }
 

@@ -22,24 +22,6 @@ type Column struct {
 	Form  string
 }
 
-// suiteRows lists the quantities that are printed for a benchmark suite, each with its format.
-var suiteRows = rowsOf("throughput:%.0f", "bandwidth:%.1f",
-	"response_p50:%.2f", "response_p99:%.2f", "response_p999:%.2f",
-	"lost:%.0f", "duplicated:%.0f", "reordered:%.0f", "corrupted:%.0f", ValueOther+":%.0f", ValueStolen+":%.0f",
-	"fsyncs:%.0f", "entries_per_sync:%.1f", "records_per_sync:%.0f", "broker_cpu:%.2f", "client_cpu:%.2f",
-	"objects_per_batch:%.2f", "wal_bytes:%.3f", "disk_bytes:%.3f", "wal_allocated:%.0f",
-	ValueDiskTraffic+":%.2f", ValueReclaimed+":%.1f", ValueFreed+":%.2f", ValueDiskWrite+":%.0f")
-
-// rowsOf returns columns with the same titles and scales as the HTML report. Each name has the form "quantity:format".
-func rowsOf(names ...string) (list []Column) {
-	for _, name := range names {
-		name, form, _ := strings.Cut(name, ":")
-		u := UnitsOf(name)[0]
-		list = append(list, Column{name, TitleOf(u), ScaleOf(u), form})
-	}
-	return list
-}
-
 // Counts lists the counts of faults, records and kills. They are summed over a configuration's repetitions, because a
 // median would hide a single loss.
 var Counts = map[string]bool{"lost": true, "duplicated": true, "reordered": true, "corrupted": true, "acked": true,
@@ -74,40 +56,6 @@ func (c Column) CellText(arm *record.Arm) string {
 			c.Scale*stats.Quantile(vs, 1))
 	}
 	return text
-}
-
-// WriteTable prints the summary and the measurements of a benchmark suite.
-func WriteTable(w io.Writer, run *record.Run) error {
-	a := AnswerOf(run, nil, nil)
-	fmt.Fprintf(w, "\n%s  %s\n\n", run.ID, a.Title)
-	for _, f := range a.Figures {
-		WriteWrapped(w, "  ", f.Value+" "+f.Unit+" "+f.About)
-	}
-	for _, j := range a.Judgements {
-		WriteWrapped(w, "  ", j.Title+": "+j.Why)
-	}
-	for _, text := range Uncounted(run) {
-		WriteWrapped(w, "  ", "Not counted: "+text)
-	}
-	fmt.Fprintf(w, "\nmedian (range) of %v repetitions\n\n", run.Config["repetitions"])
-	measured := slices.DeleteFunc(slices.Clone(suiteRows), func(c Column) bool {
-		return !slices.ContainsFunc(run.Arms, func(arm record.Arm) bool { return c.Middle(&arm) != "-" })
-	})
-	rows := SideBySide(run, measured, func(c Column) string { return c.Label }, Column.CellText)
-	// The last row describes the log space, which is too long for a cell.
-	if err := WriteRows(w, 3, 0, rows[:len(rows)-1]); err != nil {
-		return err
-	}
-	for i, space := range rows[len(rows)-1][1:] {
-		WriteWrapped(w, "", SpaceTitle+" at "+rows[0][i+1]+": "+strings.ReplaceAll(space, ",", ", "))
-	}
-	if err := WriteDisks(w, run); err != nil {
-		return err
-	}
-	for _, note := range run.Notes {
-		WriteWrapped(w, "", "note: "+note)
-	}
-	return nil
 }
 
 // lineWidth is the number of columns that a CI log shows.
@@ -165,7 +113,9 @@ func ArmTitle(name string) string {
 	case ArmSaturate:
 		return "full load"
 	case ArmHalf:
-		return "half load"
+		return "medium load"
+	case ArmLight:
+		return "light load"
 	}
 	return name
 }

@@ -179,7 +179,8 @@ func (w Window) Values(recordBytes int) (map[string]float64, error) {
 	return out, nil
 }
 
-// addCPUShares adds the shares of the machine's CPU time that other processes used and that the hypervisor stole.
+// addCPUShares adds the shares of the machine's CPU time that the brokers and the generator used, that other processes
+// used, and that the hypervisor stole.
 func (w Window) addCPUShares(out map[string]float64) {
 	from, to := w[0].Machine, w.Last().Machine
 	if to.TotalTicks <= from.TotalTicks {
@@ -189,6 +190,7 @@ func (w Window) addCPUShares(out map[string]float64) {
 	stolen := float64(to.StealTicks - from.StealTicks)
 	busy := total - stolen - float64(to.IdleTicks-from.IdleTicks)
 	own := w.Last().Brokers.Use.Cpu - w[0].Brokers.Use.Cpu + w.Last().ClientCPU - w[0].ClientCPU
+	out[conclusion.ValueUsed] = min(1, machine.TicksPerSecond*own/total)
 	out[conclusion.ValueOther] = max(0, busy-machine.TicksPerSecond*own) / total
 	out[conclusion.ValueStolen] = stolen / total
 }

@@ -14,8 +14,8 @@ func TestWhatOtherWorkTook(t *testing.T) {
 	w[1].ClientCPU, w[1].Brokers.Use.Cpu = 1, 3
 	got := map[string]float64{}
 	w.addCPUShares(got)
-	if got[conclusion.ValueOther] != 0.2 || got[conclusion.ValueStolen] != 0.1 {
-		t.Errorf("%v, want 0.2 by other work and 0.1 stolen", got)
+	if got[conclusion.ValueUsed] != 0.4 || got[conclusion.ValueOther] != 0.2 || got[conclusion.ValueStolen] != 0.1 {
+		t.Errorf("%v, want 0.4 used, 0.2 by other work and 0.1 stolen", got)
 	}
 	w[0], got = w[1], map[string]float64{}
 	if w.addCPUShares(got); len(got) > 0 {

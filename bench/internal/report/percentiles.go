@@ -120,7 +120,7 @@ func (s *section) pooled(run *record.Run, dir string) error {
 	plot := draw.Plot{Title: "Response time by percentile, all repetitions combined",
 		Text: "The band is the 95 % bootstrap interval over whole repetitions. With few repetitions it is too narrow.",
 		Data: draw.Table{Head: []string{"load", "repetitions", "p50, ms", "p90", "p99", "p99.9"}}}
-	for hue, name := range []string{conclusion.ArmHalf, conclusion.ArmSaturate} {
+	for hue, name := range []string{conclusion.ArmHalf, conclusion.ArmSaturate, conclusion.ArmLight} {
 		p, err := readPool(dir, run.Arm(name))
 		if err != nil {
 			return err

@@ -83,7 +83,7 @@ func flags(config map[string]any, names ...string) (text string) {
 	return text
 }
 
-// storageFlags returns the flags that select a benchmark suite's storage settings and its half-load measurement.
+// storageFlags returns the flags that select a benchmark suite's storage settings and its medium-load measurement.
 func storageFlags(run *record.Run) string {
 	if budget, steady := run.Config[conclusion.ConfigWALBudget].(float64); steady {
 		return flags(run.Config, "half-window=half_window_s") + fmt.Sprintf(" --wal-budget %.0f", budget/conclusion.Mib)

@@ -3,10 +3,8 @@ package report
 import (
 	"cmp"
 	"fmt"
-	"io"
 	"math"
 	"slices"
-	"text/tabwriter"
 
 	"dyno/bench/draw"
 	"dyno/bench/internal/conclusion"
@@ -53,15 +51,13 @@ type stageSplit struct {
 // stageParts names the elements of stageSplit.parts.
 var stageParts = [stages.Count + 1]string{"queue", "WAL", "sync", "replication", "response", "remainder"}
 
-const remainderAbout = "the client's time minus the broker's stages: batching, queues in the client, and the network"
-
 var stageAbout = map[string]string{
 	"queue":       "from reading the request until its batches are submitted to the WAL",
 	"WAL":         "waiting for the flusher, and writing",
 	"sync":        "the leader's fdatasync",
 	"replication": "the wait for the commit that is left after the leader's sync",
 	"response":    "waiting for earlier responses, and writing to the socket",
-	"remainder":   remainderAbout,
+	"remainder":   "the client's time minus the broker's stages: batching, queues in the client, and the network",
 	"client":      "the response time that the client measured",
 	"samples":     "the sampled requests behind the row; a row with few samples is only a hint",
 }
@@ -147,18 +143,4 @@ func (p *page) stages() (section, error) {
 	}
 	s.table(table)
 	return s, nil
-}
-
-// WriteStages prints where the records of the result in dir spent their response time. It prints nothing if the result
-// has no stages.
-func WriteStages(w io.Writer, run *record.Run, dir string) error {
-	s, err := (&page{Run: run, dir: dir}).stages()
-	if err != nil || len(s.Tables) == 0 {
-		return err
-	}
-	fmt.Fprint(w, "\nwhere the time went\n\n")
-	rows := append([][]string{s.Tables[0].Head}, s.Tables[0].Rows...)
-	err = conclusion.WriteRows(w, 2, tabwriter.AlignRight, rows)
-	fmt.Fprintln(w, "remainder:", remainderAbout)
-	return err
 }

@@ -38,21 +38,16 @@ func TestStagesSection(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var text strings.Builder
-	if err := WriteStages(&text, run, dir); err != nil || text.Len() > 0 {
-		t.Errorf("a result without stages printed %q: %v", &text, err)
+	if s, err := (&page{Run: run, dir: dir}).stages(); err != nil || len(s.Tables) > 0 {
+		t.Errorf("a result without stages has the tables %v: %v", s.Tables, err)
 	}
 	reps := run.Arm(conclusion.ArmHalf).Repetitions
 	for i, b := range []record.StageBand{slowBand, fastBand, slowBand} {
 		reps[i].Stages = []record.StageBand{b}
 	}
 	reps[2].Status, reps[2].Problem = record.Invalid, "busy"
-	if err := errors.Join(run.Validate(), WriteStages(&text, run, dir)); err != nil {
+	if err := run.Validate(); err != nil {
 		t.Fatal(err)
-	}
-	const row = "half load, slowest 1 % 20.00 0.00 1.00"
-	if !strings.Contains(strings.Join(strings.Fields(text.String()), " "), row) {
-		t.Errorf("the table lacks %q:%s", row, &text)
 	}
 	p, err := newPage(run, dir, "")
 	if err != nil {
@@ -61,6 +56,10 @@ func TestStagesSection(t *testing.T) {
 	at := slices.IndexFunc(p.Sections, func(s section) bool { return s.ID == "stages" })
 	if at < 0 || len(p.Sections[at].Figures) != 1 {
 		t.Fatal("want a section with one chart, for the load that has stages")
+	}
+	const row = "medium load, slowest 1 % 20.00 0.00 1.00"
+	if rows := p.Sections[at].Tables[0].Rows; !strings.HasPrefix(strings.Join(rows[len(rows)-1], " "), row) {
+		t.Errorf("the table does not end with %q: %q", row, rows)
 	}
 	svg := string(p.Sections[at].Figures[0].SVG)
 	if !strings.Contains(svg, "<title>queue: 20") || !strings.Contains(svg, "<title>remainder: ") {
