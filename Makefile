@@ -1,5 +1,5 @@
-# Targets of dyno; `make help` lists them. Everything works offline once the
-# modules are in Go's cache.
+# Targets of dyno; `make help` lists them. Building, measuring and make test work offline once the modules are in Go's
+# cache. The targets lint, prebuild, test-buckets, clients and conformance download more.
 
 GO       ?= go
 DYNO     := bin/dyno
@@ -12,7 +12,7 @@ SEEDS    ?= 1000
 PREFIX   ?= /usr/local
 DESTDIR  ?=
 # Packages that have tests of ten seconds or more.
-SLOW     ?= ./bench/... ./cmd/dyno ./engine ./engine/enginetest ./engine/internal/diagnosis ./check/clients ./check/compat/upgrade ./check/conformance ./internal/timeseries ./wal
+SLOW     ?= ./bench/... ./cmd/dyno ./engine ./engine/coordinator ./engine/enginetest ./engine/internal/diagnosis ./engine/internal/simulation ./engine/store ./check/clients ./check/compat/upgrade ./check/conformance ./internal/timeseries ./wal
 # The number of packages that make test-slow runs at a time. Tests that start clusters need the machine to themselves.
 SLOWPROCS ?= 1
 # Extra build tags for the simulation of whole nodes. With SIMTAGS=mutants, make sim reuses the build of make mutants.
@@ -49,9 +49,47 @@ SIMULATED := ./engine/internal/simulation/
 
 .DEFAULT_GOAL := help
 
-.PHONY: help
-help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
+##@ Measure
+
+.PHONY: bench
+bench: build ## benchmark a local cluster; with BASE=rev, compare the working tree (or HEAD=rev) with that commit
+	$(if $(HEAD),$(if $(BASE),,$(error HEAD=$(HEAD) needs BASE=rev to compare with)))
+	$(DYNO) $(if $(BASE),compare $(COMMITS),bench) --plain-progress $(ARGS)
+
+.PHONY: gate
+gate: build ## fail if the work per record grew or, with BASE=rev, if the working tree is slower; for exit codes, call bin/dyno gate
+	$(if $(HEAD),$(if $(BASE),,$(error HEAD=$(HEAD) needs BASE=rev to compare with)))
+	$(DYNO) gate $(if $(BASE),$(COMMITS) $(if $(HEAD),--check time)) --plain-progress $(ARGS)
+
+.PHONY: compare-images
+compare-images: build ## compare the images of BASE and HEAD on the cluster of kubectl; REGISTRY=example.com/dyno, ARGS="--rate 50k --agents 3"
+	GO='$(GO)' BASE='$(BASE)' HEAD='$(HEAD)' REGISTRY='$(REGISTRY)' packaging/kubernetes/compare.sh $(ARGS)
+
+# Six repetitions are the fewest that give a 95 % confidence interval for a median. To save time, batching omits A2.
+.PHONY: claims
+claims: build ## what does a lock cost, and what does batching gain? 9 minutes; ARGS=--record writes to results/
+	$(DYNO) experiment rwlock --only headline --repetitions 6 --plain-progress $(ARGS)
+	$(DYNO) experiment batching --only headline/A-origin,headline/B-unlocked,headline/C-events,headline/D-group-commit,headline/D2-not-nested,headline/E-timer,headline/F-natural --repetitions 6 --plain-progress $(ARGS)
+
+# The experiments that need Apache Kafka run last, and only if KAFKA_HOME is set. Only root runs disk.
+.PHONY: experiments
+experiments: build build-peers ## smoke-test every experiment (--quick); ARGS=--record runs them in full and writes to results/
+	names=$$($(DYNO) experiment --list) && for name in $$names; do \
+		case $$name in compaction | disk | kafka | security | sustained | transactions) continue ;; esac; \
+		$(DYNO) experiment $$name $(QUICK) --plain-progress $(ARGS) || exit 1; \
+	done
+	if [ "$$(id -u)" = 0 ]; then $(DYNO) experiment disk $(QUICK) --plain-progress $(ARGS); fi
+	$(if $(KAFKA_HOME),$(DYNO) experiment kafka $(QUICK) --plain-progress $(ARGS))
+	$(if $(KAFKA_HOME),$(DYNO) experiment security $(QUICK) --plain-progress $(ARGS))
+	$(if $(KAFKA_HOME),$(DYNO) experiment sustained $(QUICK) --plain-progress $(ARGS))
+	$(if $(KAFKA_HOME),$(DYNO) experiment transactions $(QUICK) --plain-progress $(ARGS))
+	$(if $(KAFKA_HOME),$(DYNO) experiment compaction $(QUICK) --plain-progress $(ARGS))
+
+.PHONY: report
+report: build ## list the results, or regenerate the report of DIR=results/…
+	$(DYNO) report $(DIR) $(ARGS)
+
+##@ Build and install
 
 .PHONY: build
 build: ## build bin/dyno, stamped with its commit
@@ -78,35 +116,6 @@ package: ## build archives and Debian packages of HEAD in bin/package
 build-peers: ## build bin/dyno-peers, a separate module that runs the systems that dyno is compared with
 	cd bench/peers && $(GO) build -o ../../bin/dyno-peers .
 
-# Collecting garbage less often saves CPU time in the compiler, the linker, the linters and the tests.
-test race lint mutants prebuild: export GOGC = 400
-
-# The packages that wait longest start first. check/toolexec.sh explains how the tests and the compiler share the cores.
-FIRST := ./engine ./cmd/dyno ./engine/gossip ./loadgen/... ./engine/backup ./check/... ./engine/internal/reclaim ./cmd/internal/... ./bench/internal/... ./wal
-.PHONY: test
-test: ## run all but the long tests, without vet (see make lint); 3 to 5 minutes on 2 cores, or 6 if Go has compiled nothing yet
-	locks=$$(mktemp -d) && trap 'rm -rf "$$locks"' EXIT && \
-	$(GO) test -p $$(($(PROCS) + 3)) -parallel 6 -toolexec "\"$$PWD/check/toolexec.sh\" \"$$locks\"" -vet=off -timeout 10m $(FIRST) ./...
-
-.PHONY: test-long
-test-long: ## run all tests with their long settings, then the engine tests with a 1 MiB log
-	DYNO_LONG=1 $(GO) test -p $(PROCS) -count 1 -timeout 60m ./...
-	DYNO_SMALL_LOG=1 $(GO) test -count 1 -timeout 20m ./engine
-
-.PHONY: test-slow
-test-slow: ## run the tests of ten seconds or more, which make test skips; LONG=regexp selects tests
-	DYNO_LONG=1 $(GO) test -p $(SLOWPROCS) -vet=off -count 1 -timeout 15m -run '^TestLong($(LONG))' $(SLOW)
-
-.PHONY: stress
-stress: ## repeat the tests for TIME (10m) next to BUSY busy loops (one per core); PKGS and RUN select tests
-	$(GO) build -o bin/stress ./cmd/internal/stress
-	bin/stress $(if $(TIME),-time '$(TIME)') $(if $(BUSY),-busy '$(BUSY)') -run '$(value RUN)' $(or $(PKGS),./...)
-
-.PHONY: test-buckets
-test-buckets: ## test backup and restore against an S3 server; the first run builds the server in 150 CPU-seconds
-	GOBIN="$(CURDIR)/bin" $(GO) install $(S3SERVER)
-	DYNO_S3_SERVER="$(CURDIR)/bin/versitygw" $(GO) test -count 1 -timeout 5m -run 'TestS3$$' ./engine/backup
-
 .PHONY: prebuild
 prebuild: ## fill Go's build cache for make race, make test-buckets and the tests of the other modules
 	$(GO) build -p 1 -race ./engine/enginetest ./engine github.com/twmb/franz-go/pkg/kadm
@@ -114,17 +123,99 @@ prebuild: ## fill Go's build cache for make race, make test-buckets and the test
 	cd packaging/check && $(GO) vet -p 1 ./...
 	cd bench/peers && $(GO) vet -p 1 ./...
 
+.PHONY: clean
+clean: ## remove build output and local results
+	rm -rf bin results/local profiles/local
+
+.PHONY: help
+help: ## list the targets
+	@awk -F ':.*## ' '/^##@ / { printf "%s%s\n", groups++ ? "\n" : "", substr($$0, 5) } /^[a-z-]+:.*## / { printf "  make %-16s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
+
+##@ Checks that CI runs in full
+
+# Collecting garbage less often saves CPU time in the compiler, the linker, the linters and the tests.
+test race lint mutants prebuild: export GOGC = 400
+
+# The packages that wait longest start first. check/toolexec.sh explains how the tests and the compiler share the cores.
+FIRST := ./engine ./cmd/dyno ./engine/gossip ./loadgen/... ./engine/backup ./check/... ./engine/internal/reclaim ./cmd/internal/... ./bench/internal/... ./wal
+.PHONY: test
+test: ## run all tests except the slow tests; make lint runs go vet
+	locks=$$(mktemp -d) && trap 'rm -rf "$$locks"' EXIT && \
+	$(GO) run ./cmd/internal/testprogress $(GO) test -json -p $$(($(PROCS) + 3)) -parallel 6 -toolexec "\"$$PWD/check/toolexec.sh\" \"$$locks\"" -vet=off -timeout 10m $(FIRST) ./...
+
+.PHONY: lint
+lint: ## run gofmt, go vet (also with build tags, and on the macOS build), staticcheck, errcheck and ineffassign
+	@files=$$(git ls-files '*.go') && bad=$$(gofmt -l $$files) || exit 1; if [ -n "$$bad" ]; then echo "gofmt -w:"; echo "$$bad"; exit 1; fi
+	$(GO) vet ./...
+	$(GO) vet -tags "mutants seeded" $$(git grep -lE '^//go:build (mutants|seeded)' '*.go' | xargs dirname | sort -u | sed 's|^|./|')
+	GOOS=darwin $(GO) vet $$(GOOS=darwin $(GO) list -f '{{range .GoFiles}}cmd/dyno/{{.}} {{end}}' ./cmd/dyno)
+	$(GO) run $(STATICCHECK) ./...
+	$(GO) run $(ERRCHECK) -ignoretests -exclude .errcheck ./...
+	$(GO) run $(INEFFASSIGN) ./...
+
+.PHONY: mutants
+mutants: ## check that the tests and the gate catch injected bugs and injected extra work
+	$(GO) test -p $(PROCS) -vet=off -count 1 -timeout 5m -run Mutants -tags mutants $(MUTATED)
+	$(SEEDED)
+	$(GO) test -vet=off -count 1 -timeout 10m -run Mutants -tags "mutants seeded" $(OVERLAY) $(SIMULATED)
+
+.PHONY: test-buckets
+test-buckets: ## test backup and restore against an S3 server; the first run builds the server in 150 CPU-seconds
+	GOBIN="$(CURDIR)/bin" $(GO) install $(S3SERVER)
+	DYNO_S3_SERVER="$(CURDIR)/bin/versitygw" $(GO) test -count 1 -timeout 5m -run 'TestS3$$' ./engine/backup
+
 .PHONY: test-monitoring
 test-monitoring: build ## test the alerts and the dashboard against a real cluster; needs prometheus and promtool
 	cd packaging/check && DYNO="$(CURDIR)/$(DYNO)" $(GO) test -count 1 -timeout 10m -run 'TestOutages|TestPrometheus' .
 
-.PHONY: test-kubernetes
-test-kubernetes: build ## follow docs/kubernetes.md with IMAGE on the cluster of kubectl; SMALL=1 fits one machine, SECURE=1 adds TLS and ACLs, DEPLOYMENTS=n only deploys
-	IMAGE='$(IMAGE)' SMALL='$(SMALL)' SECURE='$(SECURE)' DEPLOYMENTS='$(DEPLOYMENTS)' packaging/kubernetes/test.sh
+##@ Checks that CI runs in part, and in full each night
 
-.PHONY: compare-images
-compare-images: build ## compare the images of BASE and HEAD on the cluster of kubectl; REGISTRY=example.com/dyno, ARGS="--rate 50k --agents 3"
-	GO='$(GO)' BASE='$(BASE)' HEAD='$(HEAD)' REGISTRY='$(REGISTRY)' packaging/kubernetes/compare.sh $(ARGS)
+# LONG is another name for ONLY.
+.PHONY: test-slow
+test-slow: ## run only the slow tests, named TestLong…; ONLY=regexp selects by the rest of the name
+	DYNO_LONG=1 $(GO) test -p $(SLOWPROCS) -vet=off -count 1 -timeout 60m -run '^TestLong($(or $(ONLY),$(LONG)))' $(SLOW)
+
+.PHONY: race
+race: ## run the tests of the concurrent packages under the race detector; RUN=regexp selects tests
+	$(GO) test -race -short -vet=off -p $(PROCS) -timeout 20m -run '$(value RUN)' $(CONCURRENT)
+
+# The simulation of Raft groups uses one core, so it runs beside the simulation of whole nodes, and reports last.
+.PHONY: sim
+sim: ## simulate clusters under faults with SEEDS (1000) seeds, or with one seed: SEED=n; PROGRESS=1 has only lasting faults
+	$(SEEDED)
+	$(if $(SEED),DYNO_SIM_SEED=$(SEED) DYNO_SIM_TRACE=300,DYNO_SIM_SEEDS=$(SEEDS)) $(GO) test -vet=off -count 1 -timeout 12h -v -run 'TestSim$$' ./engine/enginetest/ >.cache/sim-raft.txt 2>&1 & \
+	$(if $(SEED),DYNO_SIM_SEED=$(SEED),DYNO_SIM_SEEDS=$(SEEDS)) DYNO_SIM_PROGRESS=$(PROGRESS) DYNO_SIM_DIR="$(CURDIR)/bin" $(GO) test -vet=off -count 1 -timeout 12h -v -tags "seeded $(SIMTAGS)" $(OVERLAY) -run '$(if $(SEED),TestSim$$,TestSim$$|TestSameTrace)' $(SIMULATED); \
+	status=$$?; wait $$! || status=1; $(if $(SEED),cat,grep -v -e '^=== RUN' -e ' --- PASS' -e ' steps. faults ') .cache/sim-raft.txt; exit $$status
+
+##@ Checks that run each night
+
+.PHONY: test-long
+test-long: ## run the tests of make test with more cases, all slow tests, and the engine with a 1 MiB WAL
+	DYNO_LONG=1 $(GO) test -p $(PROCS) -count 1 -timeout 60m ./...
+	DYNO_SMALL_LOG=1 $(GO) test -count 1 -timeout 20m ./engine
+
+.PHONY: crash
+crash: mutants ## simulate CUTS (200) power cuts, kill a broker KILLS (50) times, and run the mutants
+	DYNO_CRASH_SEEDS=$(CUTS) $(GO) test -count 1 -timeout 30m -run 'Crash|PowerCut' ./engine/ ./engine/store/ ./engine/internal/reclaim/ ./wal/...
+	DYNO_LONG=1 DYNO_KILLS=$(KILLS) $(GO) test -count 1 -timeout 30m -run Crash -v ./cmd/dyno/
+
+.PHONY: crash-groups
+crash-groups: ## run consumer groups for ten minutes while a broker is killed every ten seconds
+	DYNO_LONG=1 DYNO_KILLS=60 $(GO) test -count 1 -timeout 25m -run 'KillGroups$$' -v ./cmd/dyno/
+
+.PHONY: fuzz
+fuzz: ## run every fuzz target for FUZZTIME (60s) each
+	@for pkg in $$($(GO) list ./...); do \
+		for target in $$($(GO) test -list '^Fuzz' $$pkg | grep '^Fuzz'); do \
+			echo "fuzz $$pkg $$target"; \
+			$(GO) test -run '^$$' -fuzz "^$$target\$$" -fuzztime $(FUZZTIME) -fuzzminimizetime 10x $$pkg || exit 1; \
+		done; \
+	done
+
+.PHONY: stress
+stress: ## repeat the tests for TIME (10m) next to BUSY busy loops (one per core); PKGS and RUN select tests
+	$(GO) build -o bin/stress ./cmd/internal/stress
+	bin/stress $(if $(TIME),-time '$(TIME)') $(if $(BUSY),-busy '$(BUSY)') -run '$(value RUN)' $(or $(PKGS),./...)
 
 .PHONY: clients
 clients: build ## run Kafka clients and their own test suites; ARGS="java sarama-tests" selects clients
@@ -138,90 +229,12 @@ conformance: build-peers ## compare dyno's responses with Apache Kafka's on one 
 	$(if $(KAFKA_HOME),,mvn -q -B -f check/conformance/pom.xml $(COPY_JARS) -DoutputDirectory="$(KAFKA)/libs")
 	KAFKA_HOME="$(KAFKA)" $(GO) test -count 1 -timeout 2h -v -run Live ./check/conformance -peers "$(CURDIR)/bin/dyno-peers" $(ARGS)
 
-.PHONY: race
-race: ## run the tests of the concurrent packages under the race detector; RUN=regexp selects tests
-	$(GO) test -race -short -vet=off -p $(PROCS) -timeout 20m -run '$(value RUN)' $(CONCURRENT)
+##@ Checks to run by hand
 
-.PHONY: lint
-lint: ## run gofmt, go vet (also with build tags, and on the macOS build), staticcheck, errcheck and ineffassign
-	@files=$$(git ls-files '*.go') && bad=$$(gofmt -l $$files) || exit 1; if [ -n "$$bad" ]; then echo "gofmt -w:"; echo "$$bad"; exit 1; fi
-	$(GO) vet ./...
-	$(GO) vet -tags "mutants seeded" $$(git grep -lE '^//go:build (mutants|seeded)' '*.go' | xargs dirname | sort -u | sed 's|^|./|')
-	GOOS=darwin $(GO) vet $$(GOOS=darwin $(GO) list -f '{{range .GoFiles}}cmd/dyno/{{.}} {{end}}' ./cmd/dyno)
-	$(GO) run $(STATICCHECK) ./...
-	$(GO) run $(ERRCHECK) -ignoretests -exclude .errcheck ./...
-	$(GO) run $(INEFFASSIGN) ./...
-
-.PHONY: fuzz
-fuzz: ## run every fuzz target for FUZZTIME (60s) each
-	@for pkg in $$($(GO) list ./...); do \
-		for target in $$($(GO) test -list '^Fuzz' $$pkg | grep '^Fuzz'); do \
-			echo "fuzz $$pkg $$target"; \
-			$(GO) test -run '^$$' -fuzz "^$$target\$$" -fuzztime $(FUZZTIME) -fuzzminimizetime 10x $$pkg || exit 1; \
-		done; \
-	done
-
-# The simulation of Raft groups uses one core, so it runs beside the simulation of whole nodes, and reports last.
-.PHONY: sim
-sim: ## simulate clusters under faults with SEEDS (1000) seeds, or with one seed: SEED=n; PROGRESS=1 has only lasting faults
-	$(SEEDED)
-	$(if $(SEED),DYNO_SIM_SEED=$(SEED) DYNO_SIM_TRACE=300,DYNO_SIM_SEEDS=$(SEEDS)) $(GO) test -vet=off -count 1 -timeout 12h -v -run 'TestSim$$' ./engine/enginetest/ >.cache/sim-raft.txt 2>&1 & \
-	$(if $(SEED),DYNO_SIM_SEED=$(SEED),DYNO_SIM_SEEDS=$(SEEDS)) DYNO_SIM_PROGRESS=$(PROGRESS) DYNO_SIM_DIR="$(CURDIR)/bin" $(GO) test -vet=off -count 1 -timeout 12h -v -tags "seeded $(SIMTAGS)" $(OVERLAY) -run '$(if $(SEED),TestSim$$,TestSim$$|TestSameTrace)' $(SIMULATED); \
-	status=$$?; wait $$! || status=1; $(if $(SEED),cat,grep -v -e '^=== RUN' -e ' --- PASS' -e ' steps. faults ') .cache/sim-raft.txt; exit $$status
-
-.PHONY: crash
-crash: mutants ## simulate CUTS (200) power cuts, kill a broker KILLS (50) times, and run the mutants
-	DYNO_CRASH_SEEDS=$(CUTS) $(GO) test -count 1 -timeout 30m -run 'Crash|PowerCut' ./engine/ ./engine/store/ ./engine/internal/reclaim/ ./wal/...
-	DYNO_LONG=1 DYNO_KILLS=$(KILLS) $(GO) test -count 1 -timeout 30m -run Crash -v ./cmd/dyno/
-
-.PHONY: crash-groups
-crash-groups: ## run consumer groups for ten minutes while a broker is killed every ten seconds
-	DYNO_LONG=1 DYNO_KILLS=60 $(GO) test -count 1 -timeout 25m -run 'KillGroups$$' -v ./cmd/dyno/
-
-.PHONY: gate
-gate: build ## fail if the work per record grew or, with BASE=rev, if the working tree is slower; for exit codes, call bin/dyno gate
-	$(if $(HEAD),$(if $(BASE),,$(error HEAD=$(HEAD) needs BASE=rev to compare with)))
-	$(DYNO) gate $(if $(BASE),$(COMMITS) $(if $(HEAD),--check time)) --plain-progress $(ARGS)
-
-.PHONY: mutants
-mutants: ## check that the tests and the gate catch injected bugs and injected extra work
-	$(GO) test -p $(PROCS) -vet=off -count 1 -timeout 5m -run Mutants -tags mutants $(MUTATED)
-	$(SEEDED)
-	$(GO) test -vet=off -count 1 -timeout 10m -run Mutants -tags "mutants seeded" $(OVERLAY) $(SIMULATED)
-
-.PHONY: bench
-bench: build ## benchmark a local cluster; with BASE=rev, compare the working tree (or HEAD=rev) with that commit
-	$(if $(HEAD),$(if $(BASE),,$(error HEAD=$(HEAD) needs BASE=rev to compare with)))
-	$(DYNO) $(if $(BASE),compare $(COMMITS),bench) --plain-progress $(ARGS)
-
-# Six repetitions are the fewest that give a 95 % confidence interval for a median. To save time, batching omits A2.
-.PHONY: claims
-claims: build ## what does a lock cost, and what does batching gain? 9 minutes; ARGS=--record writes to results/
-	$(DYNO) experiment rwlock --only headline --repetitions 6 --plain-progress $(ARGS)
-	$(DYNO) experiment batching --only headline/A-origin,headline/B-unlocked,headline/C-events,headline/D-group-commit,headline/D2-not-nested,headline/E-timer,headline/F-natural --repetitions 6 --plain-progress $(ARGS)
-
-# The experiments that need Apache Kafka run last, and only if KAFKA_HOME is set. Only root runs disk.
-.PHONY: experiments
-experiments: build build-peers ## smoke-test every experiment (--quick); ARGS=--record runs them in full and writes to results/
-	names=$$($(DYNO) experiment --list) && for name in $$names; do \
-		case $$name in compaction | disk | kafka | security | sustained | transactions) continue ;; esac; \
-		$(DYNO) experiment $$name $(QUICK) --plain-progress $(ARGS) || exit 1; \
-	done
-	if [ "$$(id -u)" = 0 ]; then $(DYNO) experiment disk $(QUICK) --plain-progress $(ARGS); fi
-	$(if $(KAFKA_HOME),$(DYNO) experiment kafka $(QUICK) --plain-progress $(ARGS))
-	$(if $(KAFKA_HOME),$(DYNO) experiment security $(QUICK) --plain-progress $(ARGS))
-	$(if $(KAFKA_HOME),$(DYNO) experiment sustained $(QUICK) --plain-progress $(ARGS))
-	$(if $(KAFKA_HOME),$(DYNO) experiment transactions $(QUICK) --plain-progress $(ARGS))
-	$(if $(KAFKA_HOME),$(DYNO) experiment compaction $(QUICK) --plain-progress $(ARGS))
-
-.PHONY: report
-report: build ## list the results, or regenerate the report of DIR=results/…
-	$(DYNO) report $(DIR) $(ARGS)
+.PHONY: test-kubernetes
+test-kubernetes: build ## follow docs/kubernetes.md with IMAGE on the cluster of kubectl; SMALL=1 fits one machine, SECURE=1 adds TLS and ACLs, DEPLOYMENTS=n only deploys
+	IMAGE='$(IMAGE)' SMALL='$(SMALL)' SECURE='$(SECURE)' DEPLOYMENTS='$(DEPLOYMENTS)' packaging/kubernetes/test.sh
 
 .PHONY: same
 same: ## check that the output and reports for all recorded results are the same as at BASE=rev
 	bench/same.sh $(BASE) $(ARGS)
-
-.PHONY: clean
-clean: ## remove build output and local results
-	rm -rf bin results/local profiles/local
