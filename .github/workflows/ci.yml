@@ -1,4 +1,5 @@
-# Runs .ci/run as a user who is not root. The release workflow calls this workflow before it builds anything.
+# Runs the parts of .ci/run in parallel, as a user who is not root. The release workflow calls this workflow before it
+# builds anything, and the nightly workflow calls it with other parts.
 name: ci
 
 on:
@@ -6,14 +7,23 @@ on:
   push:
     branches: [main]
   workflow_call:
+    inputs:
+      parts:
+        description: a JSON list of parts of .ci/run; by default, the parts that every change must pass
+        type: string
 
 permissions:
   contents: read
 
 jobs:
-  checks:
+  part:
+    name: ${{ matrix.part }}
+    strategy:
+      fail-fast: false
+      matrix:
+        part: ${{ fromJSON(inputs.parts || '["gate", "test", "lint", "upgrade", "simulation", "slow", "race", "modules"]') }}
     runs-on: ubuntu-latest
-    timeout-minutes: 45
+    timeout-minutes: ${{ inputs.parts && 360 || 30 }}
     container:
       image: golang:1.26.8-bookworm # the Go version must match the gate's baseline, and .ci/run uses Debian's packages
       options: --init --privileged # two tests need network and mount namespaces
@@ -30,5 +40,27 @@ jobs:
           echo 'tester ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/tester
           chown -R tester: .
 
-      - name: checks
-        run: runuser -u tester -- env HOME="$(echo ~tester)" PATH="$PATH" .ci/run
+      - name: run
+        env:
+          PART: ${{ matrix.part }}
+        run: runuser -u tester -- env HOME="$(echo ~tester)" PATH="$PATH" .ci/run "$PART"
+
+      - name: keep the evidence of a failure
+        if: failure()
+        uses: actions/upload-artifact@v7
+        with:
+          name: failure-${{ matrix.part }}
+          path: |
+            bin/sim-*.txt
+            bin/stress-failures
+            **/testdata/fuzz
+            **/testdata/rapid
+          if-no-files-found: ignore
+
+  # This job is the one status check to require. It must run after a failure too, because a skipped job counts as passed.
+  checks:
+    needs: part
+    if: always()
+    runs-on: ubuntu-latest
+    steps:
+      - run: test "${{ needs.part.result }}" = success

@@ -46,7 +46,7 @@ func TestMutantsAreRun(t *testing.T) {
 	if len(unused) > 0 {
 		t.Errorf("Makefile: no test of %s needs the tag mutants: remove it from MUTATED", strings.Join(unused, " "))
 	}
-	if ci, err := os.ReadFile(".ci/run"); err != nil || !strings.Contains(string(ci), "\nmake mutants\n") {
+	if ci, err := os.ReadFile(".ci/run"); err != nil || !strings.Contains(string(ci), "\n\tmake mutants\n") {
 		t.Errorf(".ci/run does not run make mutants (%v)", err)
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -94,9 +96,10 @@ func TestPerfWorkflow(t *testing.T) {
 // A release is built only after .ci/run has passed on its commit.
 func TestReleaseNeedsChecks(t *testing.T) {
 	atRoot(t)
+	type step struct{ Run string }
 	type job struct {
 		Needs, Uses string
-		Steps       []struct{ Run string }
+		Steps       []step
 	}
 	jobs := func(name string) map[string]job {
 		var flow struct{ Jobs map[string]job }
@@ -106,8 +109,33 @@ func TestReleaseNeedsChecks(t *testing.T) {
 		return flow.Jobs
 	}
 	release := jobs(".github/workflows/release.yml")
-	steps := jobs(release[release["release"].Needs].Uses)["checks"].Steps
-	if len(steps) == 0 || !strings.HasSuffix(steps[len(steps)-1].Run, " .ci/run") {
-		t.Errorf("the job that a release needs does not end with .ci/run: %q", steps)
+	steps := jobs(release[release["release"].Needs].Uses)["part"].Steps
+	if !slices.ContainsFunc(steps, func(s step) bool { return strings.HasSuffix(s.Run, ` .ci/run "$PART"`) }) {
+		t.Errorf("the job that a release needs does not call .ci/run: %q", steps)
+	}
+}
+
+// A workflow runs each part of .ci/run. Without arguments, the script runs all parts that are not nightly.
+func TestEveryPartRuns(t *testing.T) {
+	atRoot(t)
+	script := read(t, ".ci/run")
+	names := func(pattern string) (list []string) {
+		for _, m := range regexp.MustCompile("(?m)"+pattern).FindAllStringSubmatch(script, -1) {
+			list = append(list, strings.Fields(m[1])...)
+		}
+		return list
+	}
+	everyChange, nightly := names(`^every_change=\((.+)\)`), names(`^nightly=\((.+)\)`)
+	if defined := names(`^part_(\w+)\(\)`); !slices.Equal(defined, slices.Concat(everyChange, nightly)) {
+		t.Errorf(".ci/run defines the parts %v, but lists %v and %v", defined, everyChange, nightly)
+	}
+	if called := names(`^\t?part_(\w+)(?: &)?$`); !slices.Equal(called, everyChange) {
+		t.Errorf(".ci/run without arguments runs %v, want %v", called, everyChange)
+	}
+	for workflow, parts := range map[string][]string{"ci.yml": everyChange, "nightly.yml": nightly} {
+		want := `'["` + strings.Join(parts, `", "`) + `"]'`
+		if !strings.Contains(read(t, ".github/workflows/"+workflow), want) {
+			t.Errorf("%s does not run the parts %s", workflow, want)
+		}
 	}
 }
