@@ -319,8 +319,9 @@ func (n *Node) openRaft() (err error) {
 		Node: n.dir.Node, Log: n.raftLog(), Listener: n.events, TailBytes: n.memory.Tail,
 		Tick: n.cfg.Timeouts.tick(), Poll: experiment.PollInterval(), Clock: n.cfg.BootTime,
 		Workers: n.workers(), MailboxBytesMax: n.memory.Mailbox, ReadAheadBytesMax: n.memory.ReadAhead,
-		SendBytesMax: n.sendBytes(),
-		SpareBytes:   n.spareBytes, HeldBytes: n.log.HeldBack, Witness: n.members.Witness(), Floor: n.members.Floor,
+		ProposalBytesMax: n.memory.Proposals,
+		SendBytesMax:     n.sendBytes(),
+		SpareBytes:       n.spareBytes, HeldBytes: n.log.HeldBack, Witness: n.members.Witness(), Floor: n.members.Floor,
 		Replica: replica.Config{
 			QuietTicks: quietTicks, ProposeSeparately: experiment.Batch == variants.BatchSingle,
 			// A network with a longer round-trip time needs more bytes in flight.

@@ -67,6 +67,8 @@ type Config struct {
 	// MailboxBytesMax limits the bytes that are queued for one worker. It applies separately to proposals and to peer
 	// messages. Beyond the limit, proposals fail with ErrOverloaded and messages are dropped. The default is 64 MiB.
 	MailboxBytesMax int64
+	// ProposalBytesMax replaces MailboxBytesMax for proposals if it is larger.
+	ProposalBytesMax int64
 	// DrainBytesMax limits the bytes that all workers together add to the log per loop iteration. Each worker gets an
 	// equal share and can exceed it by at most one proposal or message. The limit applies separately to proposals and
 	// to entries from peers. DrainBytesMax plus the bytes queued inside the log must fit into the log's reserved space,

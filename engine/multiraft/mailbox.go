@@ -54,6 +54,7 @@ type mailbox struct {
 	appending bool // the worker has a log append in flight; see gatherBytes
 	closed    bool // the worker has exited
 	max       int64
+	propMax   int64 // see Config.ProposalBytesMax
 
 	refused, dropped uint64
 }
@@ -114,9 +115,9 @@ const essentialShare = 8
 
 // propose queues a proposal. It is on the hot path, so it does not use the put method, which needs a closure.
 func (b *mailbox) propose(g *Group, p *replica.Proposal) error {
-	size, limit := int64(len(p.Data)), b.max
+	size, limit := int64(len(p.Data)), max(b.max, b.propMax)
 	if g.spec.Essential { // Producers must not keep the coordinators from writing their small records.
-		limit += b.max / essentialShare
+		limit += limit / essentialShare
 	}
 	b.mu.Lock()
 	switch {

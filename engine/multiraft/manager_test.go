@@ -308,6 +308,21 @@ func TestLimitsOfPropose(t *testing.T) {
 	}
 }
 
+// A small limit on the peers' messages does not refuse the batches of one large request.
+func TestProposalsHaveTheirOwnLimit(t *testing.T) {
+	m := single(t, NewMemoryLog(), func(c *Config) { c.MailboxBytesMax, c.ProposalBytesMax = 1, 4 })
+	g := open(t, m, 1, replicatest.NewMachine())
+	busy, free := make(chan struct{}), make(chan struct{})
+	defer close(free)
+	g.w.box.call(func() { close(busy); <-free })
+	<-busy
+	propose(t, g, "ab", replica.WaitCommit)
+	propose(t, g, "cd", replica.WaitCommit)
+	if err := g.Propose(&replica.Proposal{Data: []byte("e")}); !errors.Is(err, replica.ErrOverloaded) {
+		t.Errorf("a proposal beyond the limit: %v", err)
+	}
+}
+
 func TestCloseRefuses(t *testing.T) {
 	m := single(t, NewMemoryLog())
 	g := open(t, m, 1, replicatest.NewMachine())

@@ -72,7 +72,7 @@ type worker struct {
 func (m *Manager) newWorker() *worker {
 	w := &worker{m: m, done: make(chan struct{}), groups: map[ids.GroupID]*Group{}}
 	w.box.wake = make(chan struct{}, 1)
-	w.box.max = m.cfg.MailboxBytesMax
+	w.box.max, w.box.propMax = m.cfg.MailboxBytesMax, m.cfg.ProposalBytesMax
 	if m.cfg.Poll > 0 {
 		w.box.appendDone = make(chan struct{}, 1)
 	} else if most := m.cfg.DrainBytesMax; most > 0 { // DrainBytesMax does not apply to a polling worker

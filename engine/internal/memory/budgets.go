@@ -52,6 +52,9 @@ type Budgets struct {
 
 	// Limits within the budgets above.
 	Request, ConnectionRequests, Acks0Requests, Fetch, PeerQueue int64
+	// Proposals limits the batches that wait for one Raft worker, which are a part of Requests. A worker refuses
+	// further batches, so this limit does not shrink with the buffers.
+	Proposals int64
 	// ReplayHeads is the cache of entry heads, which is used only while the other buffers are still empty.
 	ReplayHeads int64
 
@@ -91,6 +94,7 @@ func (n Node) fixedBudgets() Budgets {
 		Connections: int(share(256<<10, 10_000)), Decoders: int(share(512<<20, math.MaxInt32)),
 		Slab: int(max(16<<10, share(8<<10, 256<<10))), Inflated: share(16, unbounded),
 	}
+	b.Proposals = share(8*int64(b.Workers), 64<<20)
 	if n.Limit < unbounded {
 		b.Producers, b.Unsent = share(8, unbounded), int(max(64<<10, share(4<<10, math.MaxInt32)))
 	}
@@ -101,8 +105,8 @@ func (n Node) fixedBudgets() Budgets {
 func (n Node) sizeBuffers(b *Budgets, percent int64) {
 	share, workers := n.shares(percent), int64(b.Workers)
 	b.BufferPercent, b.Tail, b.Keys = percent, cmp.Or(n.TailBytes, share(8, 128<<20)), share(16, unbounded)
-	// The largest request must get its turn beside other requests.
-	b.Requests = max(share(8, 1<<30), min(1<<30, b.Request+b.Request/2*percent/100))
+	// The largest request must get its turn beside a connection that has all its requests in flight.
+	b.Requests = max(share(8, 1<<30), min(1<<30, b.Request+max(b.ConnectionRequests, b.Request/2*percent/100)))
 	b.Acks0Requests = share(32, 16<<20)
 	// The Fetch responses shrink last, because the node disconnects slow consumers when this budget is used up.
 	b.Fetches = n.shares(min(2*percent, 100))(8, 1<<30)

@@ -44,7 +44,8 @@ func TestBudgetsFitTheLimit(t *testing.T) {
 		if sum := worstCase(n, &b) + stallPeers(&b, peers); sum > n.Limit || b.Excess != 0 {
 			t.Fatalf("the budgets take %d %% of the limit: %+v", 100*sum/n.Limit, b)
 		}
-		if b.Request != min(n.Limit/8, 100<<20) || b.Requests <= b.Request || b.Fetches < 2*b.Fetch {
+		if b.Request != min(n.Limit/8, 100<<20) || b.Requests < b.Request+b.ConnectionRequests ||
+			b.Proposals < min(b.Request/int64(b.Workers), 64<<20) || b.Fetches < 2*b.Fetch {
 			t.Fatalf("the largest request or response has no room: %+v", b)
 		}
 		if b.Producers != n.Limit/8 || b.Offsets != min(n.Limit/12, 4<<30) || b.Metadata != min(n.Limit/16, 96<<20) {
@@ -83,7 +84,7 @@ func TestLargeNodesHaveFullBuffers(t *testing.T) {
 		Transactions: 512 << 20, BufferPercent: 100, Tail: 128 << 20, Requests: 1 << 30, Fetches: 1 << 30, Workers: 16,
 		Mailbox: 64 << 20, ReadAhead: 32 << 20, Frame: 12 << 20, Request: 100 << 20, ConnectionRequests: 64 << 20,
 		Acks0Requests: 16 << 20, Fetch: 55 << 20, PeerQueue: 64 << 20, ReplayHeads: 128 << 20, Connections: 10_000,
-		Decoders: math.MaxInt32, Slab: 256 << 10,
+		Decoders: math.MaxInt32, Slab: 256 << 10, Proposals: 64 << 20,
 		PeerQueues: got.PeerQueues, SegmentCopy: got.SegmentCopy, Keys: got.Keys, Inflated: got.Inflated,
 	}
 	if got != want || min(got.PeerQueues, got.SegmentCopy, got.Keys, got.Inflated) < 1<<40 {
