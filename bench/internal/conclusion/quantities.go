@@ -195,7 +195,7 @@ var terms = map[string]term{
 	"proposals_per_batch":       {"Raft proposals per batch", "below 1 if batches are replicated together"},
 	"polls":                     {"timer polls", "timer-driven checks for work; 0 if a broker is event-driven"},
 	"mutex_wait":                {"lock wait", "time that the brokers' goroutines waited for mutexes"},
-	ValueUsed:                   {"cores used", "the share of the machine that the brokers and the client used"},
+	ValueUsed:                   {"cores used", "by the brokers and the client, of the cores that they may use"},
 	"other_cpu":                 {"CPU taken by other work", "not used by the brokers or the load generator"},
 	"stolen_cpu":                {"CPU taken by the hypervisor", "steal time, used by other virtual machines"},
 	"offered":                   {"offered", "records scheduled per second"},

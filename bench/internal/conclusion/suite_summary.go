@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"text/tabwriter"
 
 	"dyno/bench/record"
@@ -15,8 +16,10 @@ var summaryColumns = ColumnsOf("throughput", "response_p50", "response_p99", "re
 
 const (
 	summaryLegend = "The medium load has half of the full rate. At full load, records also queue in the client. " +
-		"The share of the machine's cores includes the brokers and the client."
+		"The share of the cores includes the brokers and the client."
 	summaryNotesMax = 2
+	// FellBehind is a part of the caution that explains inflated response times. The summary never omits that caution.
+	FellBehind = "fell behind the schedule"
 )
 
 // WriteSummary prints the summary of a benchmark suite, which fits one screen. The report has all other measurements.
@@ -36,12 +39,16 @@ func WriteSummary(w io.Writer, run *record.Run, cautions []string) error {
 			WriteWrapped(w, "", j.Title+": "+j.Why)
 		}
 	}
-	notes := slices.Concat(Uncounted(run), cautions)
-	for _, note := range notes[:min(len(notes), summaryNotesMax)] {
-		WriteWrapped(w, "", "note: "+note)
+	var omitted int
+	for i, note := range slices.Concat(Uncounted(run), cautions) {
+		if i < summaryNotesMax || strings.Contains(note, FellBehind) {
+			WriteWrapped(w, "", "note: "+note)
+		} else {
+			omitted++
+		}
 	}
-	if more := len(notes) - summaryNotesMax; more > 0 {
-		fmt.Fprintf(w, "The report has %s.\n", count(more, "more note"))
+	if omitted > 0 {
+		fmt.Fprintf(w, "The report has %s.\n", count(omitted, "more note"))
 	}
 	return nil
 }

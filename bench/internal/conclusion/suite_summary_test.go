@@ -31,7 +31,7 @@ func threeLoads(full float64) *record.Run {
 
 func TestSummaryFitsOneScreen(t *testing.T) {
 	var b strings.Builder
-	now, cautions := threeLoads(600_000), slices.Repeat([]string{"a caution"}, 9)
+	now, cautions := threeLoads(600_000), append(slices.Repeat([]string{"a caution"}, 9), FellBehind)
 	if err := errors.Join(WriteSummary(&b, now, cautions), WriteChange(&b, now, threeLoads(400_000))); err != nil {
 		t.Fatal(err)
 	}
@@ -43,7 +43,7 @@ func TestSummaryFitsOneScreen(t *testing.T) {
 	words := strings.Join(strings.Fields(b.String()), " ")
 	for _, want := range []string{"acks=all, steady state", "Records safe: all 6,000,000", "note: a caution",
 		"light load 500 1.00 2.00 3.00 20 medium load 300,000 10.00 20.00 30.00 75 full load 600,000 100.00",
-		"7 more notes", "400,000 to 600,000 +50.0 %", "at a different rate: 200,000 records/s"} {
+		FellBehind, "7 more notes", "400,000 to 600,000 +50.0 %", "at a different rate: 200,000 records/s"} {
 		if !strings.Contains(words, want) {
 			t.Errorf("the output lacks %q:\n%s", want, &b)
 		}

@@ -283,6 +283,9 @@ const hitShare = 40
 func disturbances(run *record.Run) (hit, windows int, most float64) {
 	told := false
 	for _, arm := range run.Arms {
+		if arm.Name == ArmLight { // This load leaves CPU time for other work.
+			continue
+		}
 		for _, rep := range arm.Repetitions {
 			windows++
 			told = told || Has(rep.Values, ValueOther)

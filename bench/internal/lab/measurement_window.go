@@ -2,6 +2,7 @@ package lab
 
 import (
 	"fmt"
+	"runtime"
 	"slices"
 	"strings"
 	"time"
@@ -190,7 +191,9 @@ func (w Window) addCPUShares(out map[string]float64) {
 	stolen := float64(to.StealTicks - from.StealTicks)
 	busy := total - stolen - float64(to.IdleTicks-from.IdleTicks)
 	own := w.Last().Brokers.Use.Cpu - w[0].Brokers.Use.Cpu + w.Last().ClientCPU - w[0].ClientCPU
-	out[conclusion.ValueUsed] = min(1, machine.TicksPerSecond*own/total)
+	// Unlike the machine's ticks, GOMAXPROCS follows the CPU affinity and the quota of a container.
+	usable := w.Last().Brokers.At.Sub(w[0].Brokers.At).Seconds() * float64(runtime.GOMAXPROCS(0))
+	out[conclusion.ValueUsed] = min(1, own/usable)
 	out[conclusion.ValueOther] = max(0, busy-machine.TicksPerSecond*own) / total
 	out[conclusion.ValueStolen] = stolen / total
 }

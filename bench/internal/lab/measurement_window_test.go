@@ -1,7 +1,9 @@
 package lab
 
 import (
+	"runtime"
 	"testing"
+	"time"
 
 	"dyno/bench/internal/conclusion"
 	"dyno/bench/internal/machine"
@@ -12,10 +14,14 @@ func TestWhatOtherWorkTook(t *testing.T) {
 	last := machine.Pressures{TotalTicks: 1000, IdleTicks: 300, StealTicks: 100}
 	w := Window{{}, {Machine: last}}
 	w[1].ClientCPU, w[1].Brokers.Use.Cpu = 1, 3
+	w[1].Brokers.At = w[0].Brokers.At.Add(5 * time.Second)
 	got := map[string]float64{}
 	w.addCPUShares(got)
-	if got[conclusion.ValueUsed] != 0.4 || got[conclusion.ValueOther] != 0.2 || got[conclusion.ValueStolen] != 0.1 {
-		t.Errorf("%v, want 0.4 used, 0.2 by other work and 0.1 stolen", got)
+	if got[conclusion.ValueOther] != 0.2 || got[conclusion.ValueStolen] != 0.1 {
+		t.Errorf("%v, want 0.2 by other work and 0.1 stolen", got)
+	}
+	if used := 4 / float64(5*runtime.GOMAXPROCS(0)); got[conclusion.ValueUsed] != used {
+		t.Errorf("%v, want %v of the usable cores", got, used)
 	}
 	w[0], got = w[1], map[string]float64{}
 	if w.addCPUShares(got); len(got) > 0 {

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"dyno/bench/internal/conclusion"
 	"dyno/bench/internal/machine"
 	"dyno/bench/internal/process"
 	"dyno/bench/record"
@@ -208,8 +209,8 @@ func (t *Trial) MarkInvalid(rep *record.Repetition, m TrialResult) {
 	case t.Spec.Rate > 0 && by != loadgen.BottleneckNone:
 		// The result stays valid, because response times are measured from the scheduled send time.
 		t.Lab.Caution(fmt.Sprintf(
-			"%s: the %s fell behind the schedule, so response times grow with the length of the window: %s",
-			t.Name, by, res.Detail.Why))
+			"%s: the %s %s, so response times grow with the length of the window: %s",
+			t.Name, by, conclusion.FellBehind, res.Detail.Why))
 	}
 	if status != record.OK {
 		rep.Status, rep.Problem = status, problem
