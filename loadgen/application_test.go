@@ -341,7 +341,7 @@ func TestStuckGroupHidesNoViolation(t *testing.T) {
 	t.Parallel()
 	simtest.Run(t, func(t *simtest.T) {
 		c := loadtest.Cluster(t)
-		mislabel(c)
+		mislabel(c, kgo.CodecGzip)
 		cfg := loadtest.Records(c, 2000)
 		cfg.VerifyLive, cfg.Groups, cfg.DrainTimeout, cfg.Pending = true, 1, 5*time.Second, 100
 		if r := loadtest.Run(t, cfg); r.Violation() == "" {

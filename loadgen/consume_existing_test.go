@@ -86,13 +86,13 @@ func tamperOnce(t testing.TB, c *kfake.Cluster, edit func([]kmsg.Record) []kmsg.
 }
 
 // mislabel marks one batch with the wrong codec.
-func mislabel(c *kfake.Cluster) {
+func mislabel(c *kfake.Cluster, codec kgo.CompressionCodecType) {
 	requests := 0
 	loadtest.Watch(c, kmsg.Produce, func(req kmsg.Request) {
 		requests++
 		if requests == 5 {
 			raw := req.(*kmsg.ProduceRequest).Topics[0].Partitions[0].Records
-			raw[22] |= 1 // gzip
+			raw[22] |= byte(codec)
 			binary.BigEndian.PutUint32(raw[17:], crc32.Checksum(raw[21:], castagnoli))
 		}
 	})
@@ -211,7 +211,7 @@ func TestUndecodableBatch(t *testing.T) {
 	simtest.Run(t, func(t *simtest.T) {
 		for _, live := range []bool{false, true} {
 			c := loadtest.Cluster(t)
-			mislabel(c)
+			mislabel(c, kgo.CodecGzip)
 			cfg := loadtest.Records(c, 10_000)
 			cfg.VerifyLive = live
 			r := loadtest.Run(t, cfg)
@@ -354,7 +354,7 @@ func TestReadFindsDamage(t *testing.T) {
 		{"a record", func(t testing.TB, c *kfake.Cluster) {
 			tamperOnce(t, c, func(r []kmsg.Record) []kmsg.Record { r[1].Value[100] ^= 4; return r })
 		}, "1 corrupted and 9999 good records", 0},
-		{"a batch", func(_ testing.TB, c *kfake.Cluster) { mislabel(c) }, "1 corrupted and", 1},
+		{"a batch", func(_ testing.TB, c *kfake.Cluster) { mislabel(c, kgo.CodecGzip) }, "1 corrupted and", 1},
 		{"a checksum", func(_ testing.TB, c *kfake.Cluster) { turnChecksum(c) }, "1 corrupted and", 1},
 	} {
 		simtest.Parallel(t, f.name, func(t *simtest.T) {

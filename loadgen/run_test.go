@@ -119,6 +119,16 @@ func TestZstd(t *testing.T) {
 	cfg := loadtest.Records(loadtest.LoopbackCluster(t), 3_000)
 	cfg.Compression, cfg.Workload.Compressibility = "zstd", 0.5
 	loadtest.RunClean(t, cfg)
+
+	c := loadtest.LoopbackCluster(t)
+	cfg = loadtest.Records(c, 10_000)
+	cfg.Verify = false
+	mislabel(c, kgo.CodecZstd)
+	loadtest.Run(t, cfg)
+	r, err := loadgen.Read(t.Context(), cfg)
+	if err != nil || *r.Corrupted != 1 || r.Detail.Verification.Undecodable != 1 {
+		t.Errorf("a batch that is not valid zstd: %+v, %v", r, err)
+	}
 }
 
 // TestTopicOfSeveralRuns: the counts and the throughput include only this run's records.
