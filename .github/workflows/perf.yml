@@ -79,7 +79,7 @@ jobs:
           code=0
           # Do not use `make gate`: make exits with 2 for every failing verdict. --micro needs 2 GiB of disk space,
           # whereas three brokers under load need 8 GiB.
-          bin/dyno gate --base "$base" --micro --plain-progress || code=$?
+          bin/dyno gate --base "$base" --micro || code=$?
           echo "code=$code" >> "$GITHUB_OUTPUT"
 
       - name: summary
