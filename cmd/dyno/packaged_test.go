@@ -89,7 +89,7 @@ func TestArchiveHasTheProgram(t *testing.T) {
 	}
 }
 
-// The macOS archive contains the man pages of exactly the commands that exist on macOS.
+// The macOS archive contains the man pages of exactly the commands and help topics that exist on macOS.
 func TestMacHasPagesOfItsCommands(t *testing.T) {
 	code, err := os.ReadFile("commands_other.go")
 	if err != nil {
@@ -99,8 +99,11 @@ func TestMacHasPagesOfItsCommands(t *testing.T) {
 	for _, m := range regexp.MustCompile(`new(\w+)Command`).FindAllSubmatch(code, -1) {
 		want = append(want, strings.ToLower(string(m[1])))
 	}
+	for _, topic := range helpTopics() {
+		want = append(want, topic.Name())
+	}
 	var got []string
-	kept := regexp.MustCompile(`! -name '?dyno-(\w+)\*?\.1`) // a star keeps the pages of subcommands
+	kept := regexp.MustCompile(`! -name '?dyno-([\w-]+)\*?\.1`) // a star keeps the pages of subcommands
 	for _, m := range kept.FindAllStringSubmatch(packaged(t, "package.sh"), -1) {
 		got = append(got, m[1])
 	}
