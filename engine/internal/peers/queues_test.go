@@ -30,6 +30,7 @@ func TestQueuesToAllPeersShareThePool(t *testing.T) {
 				cfg.Peers = append(cfg.Peers, Peer{i + 2, "silent:1"})
 			}
 			cfg.GRPC, cfg.Self, cfg.Events = grpc, gossip.Info{Incarnation: 1, Peer: "self:1"}, events.Discard
+			cfg.Listen = ":1"
 			p := New(*cfg)
 			if err := p.Start(nil); err != nil {
 				t.Fatal(err)
