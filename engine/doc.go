@@ -7,7 +7,7 @@
 //	internal/health       the view of each node's health
 //	internal/peers        the connections to the other nodes
 //	internal/metastore    the local replica of the metadata, and changes to the metadata
-//	internal/membership   joining, rejoining, forced recovery, and upgrades of the feature level
+//	internal/membership   joining, rejoining, forced recovery, and upgrades of the cluster level
 //	internal/controller   fencing and rebalancing
 //	internal/leadership   in-sync replicas, leadership transfers, reassignments, and the graceful stop
 //	internal/reconcile    opens and deletes the replicas that the metadata places on the node

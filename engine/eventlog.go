@@ -108,7 +108,7 @@ func (l eventLog) metadataStopped(err error) {
 		err = withConflictAdvice(err)
 	}
 	switch {
-	case errors.Is(err, metadata.ErrNewer): // this binary does not support the cluster's feature level
+	case errors.Is(err, metadata.ErrNewer): // this binary does not support the cluster level
 		l.life.Fail(err)
 	case l.life.Serving(): // the partitions keep running
 	case hosting.IsDamage(err):

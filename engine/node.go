@@ -168,7 +168,7 @@ func (n *Node) CancelMoves(ctx context.Context) (count int, err error) {
 	return n.rebalancer.CancelMoves(ctx)
 }
 
-// Upgrade raises the cluster feature level to the highest level that this node supports, and returns the new level. All
+// Upgrade raises the cluster level to the highest level that this node supports, and returns the new level. All
 // nodes must be running and support that level. Errors: metadata.ErrRaise, metadata.ErrStaleBroker, and any error from
 // committing a metadata record.
 func (n *Node) Upgrade(ctx context.Context) (level int, err error) { return n.members.Upgrade(ctx) }

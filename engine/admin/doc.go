@@ -3,7 +3,7 @@
 // These are the calls:
 //
 //   - Hello: a starting node introduces itself and learns whether the cluster knows its id. The response also carries
-//     the highest cluster feature level that the responder supports, so Hello also serves to probe nodes.
+//     the highest cluster level that the responder supports, so Hello also serves to probe nodes.
 //   - Rejoin: a node that was added, or that lost its log, asks to be admitted, and receives the members of the
 //     metadata group.
 //   - Change: a node forwards a metadata record to the controller, which proposes it.

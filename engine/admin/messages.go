@@ -17,7 +17,7 @@ type Welcome struct {
 	State State      `json:"state"`
 	// Directory is the id of the caller's data directory according to the metadata. It is set if State is Met.
 	Directory string `json:"directory,omitempty"`
-	// Level is the highest cluster feature level that the responder supports. The value 0 stands for level 1.
+	// Level is the highest cluster level that the responder supports. The value 0 stands for level 1.
 	Level int `json:"level,omitempty"`
 	// Term and Last are the term and index of the responder's newest metadata entry. They are set if State is Unsure.
 	Term ids.Term     `json:"term,omitempty"`
@@ -46,7 +46,7 @@ type Rejoin struct {
 	Node      ids.NodeID `json:"node"`
 	Directory string     `json:"directory"`       // id of the node's new data directory
 	Old       string     `json:"old,omitempty"`   // id of the node's previous data directory, if known
-	Level     int        `json:"level,omitempty"` // highest feature level that the node supports; 0 means level 1
+	Level     int        `json:"level,omitempty"` // highest cluster level that the node supports; 0 means level 1
 }
 
 // Rejoined is the response to a Rejoin. Members is the target membership of the metadata group, including the node's

@@ -53,7 +53,7 @@ type savedConsumer struct {
 	Held        []savedPartitions `json:"held,omitempty"`
 	Revoking    []savedPartitions `json:"revoking,omitempty"`
 
-	Classic *classicState `json:"classic,omitempty"` // written only from cluster feature level 6
+	Classic *classicState `json:"classic,omitempty"` // written only from cluster level 6
 }
 
 type savedPartitions struct {

@@ -120,7 +120,7 @@ func (g gatedReplicas) Get(id ids.GroupID) *hosting.Replica {
 }
 
 // ShareSegments lets all nodes keep batches in shared WAL segments from now on, as a real cluster does after the
-// cluster feature level is raised. Before this call, the offloaders copy every entry to the partition files.
+// cluster level is raised. Before this call, the offloaders copy every entry to the partition files.
 func (c *Cluster) ShareSegments() {
 	c.note("share segments")
 	c.sharing.Store(true)

@@ -30,7 +30,7 @@ const (
 	ISRSet                      // Topic: the leaders or ISRs of its partitions changed
 	ReplicasSet                 // Topic: a reassignment of its partitions started or finished
 	MetaReplicasSet             // Node: the node that caused a change in the metadata group's members or voters
-	LevelRaised                 // the cluster feature level was raised
+	LevelRaised                 // the cluster level was raised
 	GroupConfigsSet             // the configs of a consumer group changed
 	AccessSet                   // users, ACLs or quotas changed
 )

@@ -68,7 +68,7 @@ const DeleteInternalKey = "internal.topic.delete.enable"
 // MinInsyncKey is the only config whose default depends on the topic: it is a majority of the topic's replicas.
 const MinInsyncKey = "min.insync.replicas"
 
-// MinSitesKey is the config that sets how many sites must store a record. It requires the feature level LevelSites,
+// MinSitesKey is the config that sets how many sites must store a record. It requires the cluster level LevelSites,
 // because an older leader would not enforce it.
 const MinSitesKey = "min.insync.sites"
 

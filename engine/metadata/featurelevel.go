@@ -8,14 +8,14 @@ import (
 	"dyno/engine/ids"
 )
 
-// The cluster feature level identifies the formats that all of its nodes can read. A record, partition entry or peer
+// The cluster level identifies the formats that all nodes can read. A record, partition entry or peer
 // message that an older dyno cannot read is written only after Image.Level has reached the level that introduced it.
 // Levels only increase; see RaiseLevel.
 //
-// Records and snapshots use their required feature level as their version, so an older dyno rejects them with
+// Records and snapshots use their required cluster level as their version, so an older dyno rejects them with
 // ErrNewer. To add a level, name it here, make it LevelNewest, and give the new records a level method.
 const (
-	LevelFirst  = 1 // the feature level of a cluster that was never upgraded
+	LevelFirst  = 1 // the level of a cluster that was never upgraded
 	LevelGroups = 2 // adds SetGroupConfigs
 	LevelNodes  = 3 // adds AddNode, RemoveNode, NodeRemoved and Rebalanced
 	// LevelSites adds Empty, NodesLost, ReassignedMany, MinSitesKey and RestoreKey. It also changes how some older
@@ -37,10 +37,10 @@ const (
 	levelCommand  = "dyno cluster upgrade"
 )
 
-// leveled is implemented by records that may require a feature level above LevelFirst.
+// leveled is implemented by records that may require a cluster level above LevelFirst.
 type leveled interface{ level() int }
 
-// levelOf returns the feature level that r requires. This level is also the version number of the encoded record.
+// levelOf returns the cluster level that r requires. This level is also the version number of the encoded record.
 func levelOf(r Record) int {
 	if l, ok := r.(leveled); ok {
 		return l.level()
@@ -48,7 +48,7 @@ func levelOf(r Record) int {
 	return LevelFirst
 }
 
-// levelOfConfigs returns the feature level that the given configs require.
+// levelOfConfigs returns the cluster level that the given configs require.
 func levelOfConfigs(set map[string]string) int {
 	if _, ok := set[producerExpiryKey]; ok {
 		return LevelBudgets
@@ -70,10 +70,10 @@ func (r *CreateTopic) level() int      { return levelOfConfigs(r.Configs) }
 func (r *SetTopicConfigs) level() int  { return levelOfConfigs(r.Set) }
 func (r *SetBrokerConfigs) level() int { return levelOfConfigs(r.Set) }
 
-// Level returns the cluster feature level. Every current and future node supports that level.
+// Level returns the cluster level. Every current and future node supports that level.
 func (m *Image) Level() int { return max(m.Cluster.Level, LevelFirst) }
 
-// Upgrade returns instructions for raising the cluster feature level, or "" if this build supports no higher level.
+// Upgrade returns instructions for raising the cluster level, or "" if this build supports no higher level.
 func (m *Image) Upgrade() string {
 	if m.Level() >= LevelNewest {
 		return ""
@@ -89,7 +89,7 @@ func (m *Image) Allows(r Record) error {
 		return raise.Check(m)
 	}
 	if _, ok := r.(*NodesLost); ok {
-		return nil // the proposer has checked the feature levels of the surviving nodes
+		return nil // the proposer has checked the cluster levels of the surviving nodes
 	}
 	if need := levelOf(r); need > m.Level() {
 		return fmt.Errorf(
@@ -99,7 +99,7 @@ func (m *Image) Allows(r Record) error {
 	return nil
 }
 
-// RaiseLevel raises the cluster feature level permanently. Nodes lists every node of the cluster with the highest level
+// RaiseLevel raises the cluster level permanently. Nodes lists every node of the cluster with the highest level
 // that the node supports.
 //
 // Check validates the record before it enters the log. Once the record is in the log, it takes effect unconditionally.
@@ -109,7 +109,7 @@ type RaiseLevel struct {
 	Nodes []NodeLevel `json:"nodes"`
 }
 
-// NodeLevel is the highest feature level that a node supports, as reported by one incarnation (process) of the node.
+// NodeLevel is the highest cluster level that a node supports, as reported by one incarnation (process) of the node.
 type NodeLevel struct {
 	Node        ids.NodeID `json:"node"`
 	Incarnation uint64     `json:"incarnation"`
@@ -121,13 +121,13 @@ func (r *RaiseLevel) level() int { return r.Level }
 
 func (r *RaiseLevel) check() error {
 	if r.Level <= LevelFirst || r.Level > LevelNewest || len(r.Nodes) > BrokersMax {
-		return fmt.Errorf("%w: feature level %d or node count %d is out of range", ErrInvalidRecord, r.Level,
+		return fmt.Errorf("%w: cluster level %d or node count %d is out of range", ErrInvalidRecord, r.Level,
 			len(r.Nodes))
 	}
 	return nil
 }
 
-// Check verifies that every node of the cluster supports the new feature level. It fails with ErrRaise, or with
+// Check verifies that every node of the cluster supports the new cluster level. It fails with ErrRaise, or with
 // ErrStaleBroker if a node has restarted since it reported its level. The error names the node and the remedy.
 func (r *RaiseLevel) Check(m *Image) error {
 	const reserved = "__transaction_state"

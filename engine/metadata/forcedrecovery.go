@@ -47,7 +47,7 @@ func (r *NodesLost) apply(d *draft, _ int64) outcome {
 	if len(left) == 0 {
 		return refuse(ErrLastCopy, "no node would be left")
 	}
-	if d.Cluster.Level < LevelSites { // the proposer has checked that the survivors support this feature level
+	if d.Cluster.Level < LevelSites { // the proposer has checked that the survivors support this cluster level
 		d.Cluster.Level = LevelSites
 		d.emit(Change{Kind: LevelRaised})
 	}

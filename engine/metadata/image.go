@@ -46,7 +46,7 @@ type Cluster struct {
 	Replicas  []Replica `json:"replicas"` // target membership of the metadata group
 	// Initial lists the metadata group's original members. It is nil until the membership first changes.
 	Initial []Replica `json:"initial,omitempty"`
-	Level   int       `json:"level,omitempty"` // feature level; 0 if never raised; see Image.Level
+	Level   int       `json:"level,omitempty"` // cluster level; 0 if never raised; see Image.Level
 	// Leaving lists the replicas of nodes that are being removed. These replicas may vote until the group has committed
 	// their removal. See RemoveNode.
 	Leaving []Replica `json:"leaving,omitempty"`
@@ -224,7 +224,7 @@ func (m *Image) CheckNewTopic(name string) error {
 }
 
 // snapshot is the serialized form of an Image and the remembered requests. Every list is sorted, so that equal states
-// encode to equal bytes. V is the cluster feature level. A field that was introduced with a later level is omitted
+// encode to equal bytes. V is the cluster level. A field that was introduced with a later level is omitted
 // until the cluster reaches that level.
 type snapshot struct {
 	V            int              `json:"v"`

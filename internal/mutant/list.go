@@ -119,7 +119,7 @@ var (
 
 // Bugs in package metadata.
 var (
-	ForgetLevel = metadata.bug("forget-level") // snapshots lack the cluster feature level
+	ForgetLevel = metadata.bug("forget-level") // snapshots lack the cluster level
 	RemoveFull  = metadata.bug("remove-full")  // a node is removed although it holds replicas
 	FirstMove   = metadata.bug("first-move")   // only the first move of a Reassign record is applied
 	RestoreOpen = metadata.bug("restore-open") // a topic that is being restored serves all clients

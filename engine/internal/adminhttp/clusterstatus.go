@@ -12,7 +12,7 @@ type ClusterStatus struct {
 	Seen       ids.NodeID        `json:"seen_by"`
 	Controller ids.NodeID        `json:"controller"` // 0 if unknown
 	Level      int               `json:"level"`
-	Upgrade    string            `json:"upgrade,omitempty"` // instructions for raising the feature level
+	Upgrade    string            `json:"upgrade,omitempty"` // instructions for raising the cluster level
 	Brokers    []BrokerStatus    `json:"brokers"`
 	Partitions []PartitionLayout `json:"partitions"`
 	// Gossip is the member list that this node has learned by probing the other nodes. It may differ from Brokers,

@@ -123,7 +123,7 @@ func (m reassigner) advancePartitions(ctx context.Context, list []ledReplica) er
 	return cmp.Or(m.recordFinished(ctx, finished), cmp.Or(errs...))
 }
 
-// recordFinished writes finished moves to the metadata. It combines them into one record if the feature level allows
+// recordFinished writes finished moves to the metadata. It combines them into one record if the cluster level allows
 // it, because each record causes every node to check all of its partitions.
 func (m reassigner) recordFinished(ctx context.Context, list []metadata.Reassigned) error {
 	if len(list) > 1 && m.Meta.Image().Level() >= metadata.LevelSites {

@@ -8,7 +8,7 @@
 //	register.go           a node publishes its addresses, and registers again after it was fenced
 //	forcedrecovery.go     the surviving nodes continue after a majority is permanently lost
 //	splitbrain.go         the nodes that such a recovery has given up stop if they return
-//	upgrade.go            the cluster feature level rises once every node supports the new level
+//	upgrade.go            the cluster level rises once every node supports the new level
 //
 // At startup, a node calls Rejoin, AwaitAdmission, CheckRollback, StartLeaderCheck, Register and
 // StartRegistrationCheck, in this order. A node that an operator has added calls Rejoin again after AwaitAdmission.
@@ -29,7 +29,7 @@
 //     acknowledgements, so a majority that included it could lose acknowledged records.
 //   - In an existing cluster, only a majority can confirm that a node id has never been used.
 //   - A forced recovery starts only if every surviving node answers and no lost node answers.
-//   - The cluster feature level rises only if the current incarnation of every node supports the new level.
+//   - The cluster level rises only if the current incarnation of every node supports the new level.
 //
 // # Goroutines
 //

@@ -97,7 +97,7 @@ func (m *Manager) ServeHello(ctx context.Context, h admin.Hello) (admin.Welcome,
 		w.Place = new(describeMembers(img))
 	}
 	switch {
-	case img.Cluster.ID != "" && !known && !img.MetadataOn(h.Node): // unlike Image.Stranger, at every feature level
+	case img.Cluster.ID != "" && !known && !img.MetadataOn(h.Node): // unlike Image.Stranger, at every cluster level
 		w.State = admin.Stranger
 	case known && b.Awaited():
 		w.State = admin.Added

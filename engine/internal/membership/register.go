@@ -104,7 +104,7 @@ func (m *Manager) StartRegistrationCheck() *lifecycle.Loop {
 
 // CheckRegistration stops the node with an error if the cluster has removed or replaced it. If the node is fenced
 // although it is running, CheckRegistration registers it again. On the controller of a new cluster, it also
-// raises the feature level.
+// raises the cluster level.
 func (m *Manager) CheckRegistration(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()

@@ -213,7 +213,7 @@ func (m *Manager) ServeRejoin(ctx context.Context, r admin.Rejoin) (admin.Rejoin
 		return admin.Rejoined{}, m.Meta.StartingError()
 	}
 	if level := m.Meta.Image().Level(); level > max(r.Level, metadata.LevelFirst) {
-		return admin.Rejoined{}, fmt.Errorf("the cluster has feature level %d, which the joining node cannot read: "+
+		return admin.Rejoined{}, fmt.Errorf("the cluster has level %d, which the joining node cannot read: "+
 			"start node %d with the same version as the other nodes", level, r.Node)
 	}
 	res, err := m.Meta.Change(ctx, &metadata.Readmit{Node: r.Node, Directory: r.Directory, Old: r.Old})

@@ -13,21 +13,21 @@ import (
 	"dyno/internal/sleep"
 )
 
-// The cluster feature level (metadata/featurelevel.go) keeps nodes from writing data that an older dyno cannot read. An
+// The cluster level (metadata/featurelevel.go) keeps nodes from writing data that an older dyno cannot read. An
 // operator raises the level. A new cluster raises its level itself, once all of its nodes have registered.
 
 const (
 	// newClusterFormat is the value of metadata.ClusterCreated.Format that this version writes. It equals the newest
-	// feature level, so that a later version can tell its own new cluster from a cluster that it upgrades. Older
+	// cluster level, so that a later version can tell its own new cluster from a cluster that it upgrades. Older
 	// versions have written 1 or 2, and all versions accept any format.
 	newClusterFormat = metadata.LevelNewest
-	// levelTimeout bounds the wait for a node to report its feature level. A node that has just started may not answer
+	// levelTimeout bounds the wait for a node to report its cluster level. A node that has just started may not answer
 	// immediately.
 	levelTimeout = 5 * time.Second
 	upgradeRetry = 250 * time.Millisecond
 )
 
-// Upgrade raises the cluster feature level to the highest level that this node supports, and returns the new level. All
+// Upgrade raises the cluster level to the highest level that this node supports, and returns the new level. All
 // nodes must be running and support that level. A node that restarts meanwhile is asked for its level again. Errors:
 // metadata.ErrRaise, metadata.ErrStaleBroker, and any error from committing a metadata record.
 func (m *Manager) Upgrade(ctx context.Context) (level int, err error) {
@@ -65,7 +65,7 @@ func (m *Manager) upgradeOnce(ctx context.Context) (level int, err error) {
 	return raise.Level, err
 }
 
-// levelOf asks a node for the highest feature level that it supports. A binary without feature levels reports 0.
+// levelOf asks a node for the highest cluster level that it supports. A binary without cluster levels reports 0.
 func (m *Manager) levelOf(ctx context.Context, node ids.NodeID) (int, error) {
 	if node == m.Dir.Node {
 		return metadata.LevelNewest, nil
@@ -83,7 +83,7 @@ func (m *Manager) levelOf(ctx context.Context, node ids.NodeID) (int, error) {
 	}
 }
 
-// upgradeNewCluster tries to raise the feature level of a cluster that this version has created. Such a cluster has no
+// upgradeNewCluster tries to raise the level of a cluster that this version has created. Such a cluster has no
 // older version to roll back to. The attempt fails if some node cannot be reached yet, so the controller repeats it.
 func (m *Manager) upgradeNewCluster(ctx context.Context) {
 	img := m.Meta.Image()

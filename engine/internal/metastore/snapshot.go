@@ -140,7 +140,7 @@ type snapshotFile struct {
 	installed atomic.Pointer[error] // the result of the last attempt to install a snapshot from the leader
 
 	loaded storedSnapshot // the snapshot that Load read, without its image
-	level  int            // the feature level in the file; only Load and SaveLevel use it
+	level  int            // the cluster level in the file; only Load and SaveLevel use it
 }
 
 func (s *Store) snapshotDir() string { return path.Join(s.cfg.Dir.Home(), datadir.MetadataDir) }
@@ -193,7 +193,7 @@ func (s *Store) Compact() error {
 	return s.Group.Compact(last + 1)
 }
 
-// SaveLevel writes a snapshot if the cluster feature level has risen. An older dyno that reads the snapshot then stops
+// SaveLevel writes a snapshot if the cluster level has risen. An older dyno that reads the snapshot then stops
 // before it takes part in any group. Only one goroutine may call SaveLevel.
 func (s *Store) SaveLevel() error {
 	level := s.Image().Level()
@@ -203,7 +203,7 @@ func (s *Store) SaveLevel() error {
 	ctx, cancel := context.WithTimeout(context.Background(), saveLevelTimeout)
 	defer cancel()
 	if _, err := s.SaveSnapshot(ctx); err != nil {
-		return fmt.Errorf("could not store the cluster feature level: %w", err)
+		return fmt.Errorf("could not store the cluster level: %w", err)
 	}
 	s.snapshot.level = level
 	return nil

@@ -16,7 +16,7 @@ import (
 )
 
 // operate performs random administrative operations until ctx is done. It moves replicas, creates and deletes topics,
-// raises the cluster's feature level, rebalances, and fetches group offsets.
+// raises the cluster level, rebalances, and fetches group offsets.
 func (r *run) operate(ctx context.Context) {
 	rng := r.newRand(2)
 	for number := 0; ; number++ {
@@ -89,7 +89,7 @@ func (r *run) churnNode(ctx context.Context, n *node) {
 			}
 		}
 		if !r.changeMembership(fmt.Sprintf("/cluster/%s?node=%d", change, n.id), done) {
-			if rng.IntN(2) == 0 { // the cluster's feature level may be too low for the change
+			if rng.IntN(2) == 0 { // the cluster level may be too low for the change
 				once, cancel := context.WithTimeout(ctx, 5*time.Second)
 				r.upgrade(once, 1+rng.IntN(len(r.c.founders)))
 				cancel()
@@ -179,7 +179,7 @@ func (r *run) offsets(ctx context.Context, group string) (kadm.OffsetResponses, 
 	return got, nil
 }
 
-// upgrade tries to raise the cluster's feature level. All nodes must be up for the upgrade to succeed.
+// upgrade tries to raise the cluster level. All nodes must be up for the upgrade to succeed.
 func (r *run) upgrade(ctx context.Context, node int) {
 	level := int64(0)
 	if text, err := r.request(ctx, http.MethodPost, node, "/cluster/upgrade"); err != nil {

@@ -283,7 +283,7 @@ func (r *run) verifyRepaired(ctx context.Context) error {
 	return nil
 }
 
-// checkStoredLevel checks the feature level in a node's metadata snapshot. The status does not show a level that a
+// checkStoredLevel checks the cluster level in a node's metadata snapshot. The status does not show a level that a
 // snapshot has lost, because a new cluster raises its level again.
 func (r *run) checkStoredLevel(n *node) error {
 	disk := n.currentDisk()
@@ -293,5 +293,5 @@ func (r *run) checkStoredLevel(n *node) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("node %d has stored feature level %d, want at least %d", n.id, stored.Image.V, r.level.Load())
+	return fmt.Errorf("node %d has stored cluster level %d, want at least %d", n.id, stored.Image.V, r.level.Load())
 }

@@ -23,7 +23,7 @@ const (
 	identical property = "identical"
 	// Without an operator, the nodes find and repair all damage. damage.go has the limits of that damage.
 	repaired property = "repaired"
-	// The cluster's feature level never decreases.
+	// The cluster level never decreases.
 	levelKept property = "level-kept"
 	// One rebalance plan evens out replicas and leaders, even if a node loses power while the plan runs.
 	balanced property = "balanced"

@@ -133,7 +133,7 @@ func (s scene) cutAllPower() {
 	s.must(s.verifyRecords(s.timeout()))
 }
 
-// storeLevel adds a node, which stores a snapshot of the metadata when it learns the feature level.
+// storeLevel adds a node, which stores a snapshot of the metadata when it learns the cluster level.
 func (s scene) storeLevel() { s.must(s.t.check(levelKept, s.checkStoredLevel(s.addNode()))) }
 
 func (s scene) removeHolder() { s.must(s.verifyHolderKept(s.timeout())) }

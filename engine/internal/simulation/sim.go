@@ -52,7 +52,7 @@ type run struct {
 	parts      []part
 	machines   atomic.Int64
 	admin      *kadm.Client
-	level      atomic.Int64     // the feature level returned by the last successful upgrade
+	level      atomic.Int64     // the cluster level returned by the last successful upgrade
 	history    *history         // nil until the transactional and compacted topics exist
 	store      *store           // holds the backups
 	lastBackup *completedBackup // the last successful backup
@@ -117,7 +117,7 @@ func (r *run) timeout() context.Context {
 func (r *run) play() error {
 	rng := r.newRand(0)
 	nodes := 3 + rng.IntN(2)
-	started := max(3, nodes-rng.IntN(2)) // a fourth node may start later; until then the feature level cannot be raised
+	started := max(3, nodes-rng.IntN(2)) // a fourth node may start later; until then the cluster level cannot be raised
 	err := r.withCluster(nodes, started, brokerConfigs(r.newRand(10)), func() error {
 		r.runWorkload()
 		r.c.net.heal()
@@ -160,7 +160,7 @@ func (r *run) withCluster(nodes, started int, configs map[string]string, f func(
 	return f()
 }
 
-// runSecondStage raises the feature level, runs the script and the mishaps, and checks the records again.
+// runSecondStage raises the cluster level, runs the script and the mishaps, and checks the records again.
 func (r *run) runSecondStage() error {
 	ctx := r.timeout()
 	for r.upgrade(ctx, 1); r.level.Load() == 0 && ctx.Err() == nil; r.upgrade(ctx, 1) {
@@ -189,7 +189,7 @@ func (r *run) createTopics() error {
 	}{"a": {3, "1"}, "b": {2, "2"}} {
 		_, err := r.admin.CreateTopic(r.timeout(), asked.partitions, 3,
 			map[string]*string{"min.insync.sites": &asked.sites}, topic)
-		if errors.Is(err, kerr.PolicyViolation) { // the cluster's feature level is too low for min.insync.sites
+		if errors.Is(err, kerr.PolicyViolation) { // the cluster level is too low for min.insync.sites
 			_, err = r.admin.CreateTopic(r.timeout(), asked.partitions, 3, nil, topic)
 		}
 		if err != nil {

@@ -99,7 +99,7 @@ func (r *run) placement(ctx context.Context, p part) (kadm.PartitionDetail, erro
 	return detail, nil
 }
 
-// checkSettled returns an error if a node does not know the cluster's feature level yet, a move is in progress, or a
+// checkSettled returns an error if a node does not know the cluster level yet, a move is in progress, or a
 // replica is out of sync.
 func (r *run) checkSettled(ctx context.Context) error {
 	for _, n := range r.c.nodes {
@@ -112,7 +112,7 @@ func (r *run) checkSettled(ctx context.Context) error {
 			err = json.Unmarshal(text, &status)
 		}
 		if want := r.level.Load(); err != nil || int64(status.Level) < want {
-			return fmt.Errorf("node %d reports feature level %d, want at least %d: %v", n.id, status.Level, want, err)
+			return fmt.Errorf("node %d reports cluster level %d, want at least %d: %v", n.id, status.Level, want, err)
 		}
 	}
 	moves, err := r.admin.ListPartitionReassignments(ctx, nil)
