@@ -54,7 +54,7 @@ also written to results/local/index.html, with links, and results/INDEX.jsonl is
 	cmd.Flags().StringVar(&against, "against", "", "directory of another result to compare with")
 	cmd.Flags().StringVar(&svg, "svg", "", "write a chart of throughput over time to this SVG file")
 	cmd.Flags().StringVar(&chart, "chart", "",
-		"with --svg: the row of an experiment (default the first), or for a load timeline (default) or percentiles")
+		"with --svg: a scenario (default the first), or for a load timeline (default) or percentiles")
 	return cmd
 }
 
