@@ -22,7 +22,7 @@ var mutants = map[string]struct {
 	"remove-full":      {holderKept, scene.removeHolder},
 	"first-move":       {balanced, scene.fillNewNode},
 	"restore-open":     {restoreExclusive, scene.backUpRecords},
-	"restore-anywhere": {restoreExclusive, scene.backUpRecords},
+	"restore-anywhere": {restoreExclusive, scene.resendRestoredBatch},
 	"early-commit":     {offsetsKept, scene.replaceGroupCoordinator},
 	"unread":           {offsetsKept, scene.replaceGroupCoordinator},
 	"zombies":          {oneOwner, scene.commitAfterLeaving},

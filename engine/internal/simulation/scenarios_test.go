@@ -12,10 +12,13 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
 
+	"dyno/engine/metadata"
+	"dyno/engine/partition"
 	"dyno/internal/sleep"
 )
 
@@ -155,6 +158,29 @@ func (s scene) fillNewNode() {
 func (s scene) backUpRecords() {
 	during(5*time.Second, func(ctx context.Context) { s.produce(ctx, 0) })
 	s.must(s.ensureBackup())
+}
+
+// resendRestoredBatch sends an accepted batch again, as a restore does if the response is lost. It checks the outcome
+// itself, because the responses that a random run drops may all belong to refused requests.
+func (s scene) resendRestoredBatch() {
+	ctx, p := s.timeout(), part{"restoring", 0}
+	_, err := s.admin.CreateTopic(ctx, 1, 3, map[string]*string{metadata.RestoreKey: new("backup")}, p.topic)
+	s.must(err)
+	s.wait(time.Second)
+	cl := s.client(kgo.MaxVersions(kversion.V3_0_0()))
+	defer cl.Close()
+	batch, _ := partition.Gap(0, 10)
+	send := func() error {
+		req := kmsg.NewPtrProduceRequest()
+		req.Topics = []kmsg.ProduceRequestTopic{{Topic: p.topic,
+			Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batch}}}}
+		resp, err := req.RequestWith(ctx, cl.SeedBrokers()[s.leader(p).id-1])
+		s.must(err)
+		return kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode)
+	}
+	s.must(eventually(ctx, send))
+	err = send()
+	s.t.expect(restoreExclusive, errors.Is(err, kerr.OffsetOutOfRange), "a repeated restored batch got %v", err)
 }
 
 // commitOffset sends one offset commit to the group's coordinator, and records it if it is accepted.
