@@ -44,9 +44,9 @@ type Queue struct {
 }
 
 // NewQueue adds a queue with its own limit to a pool.
-func NewQueue(o PoolOwner, bytesMax int64) Queue {
-	o.pool().queues.Add(1)
-	return Queue{pool: o.pool(), max: bytesMax}
+func NewQueue(p *QueuePool, bytesMax int64) Queue {
+	p.queues.Add(1)
+	return Queue{pool: p, max: bytesMax}
 }
 
 // Admit counts a message if it fits, and reports whether it has done so. An empty queue admits a message of any size.

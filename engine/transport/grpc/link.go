@@ -50,7 +50,7 @@ const queueKeep = 4096
 
 func newLink(t *Transport, to ids.NodeID, lane transport.Lane) *link {
 	return &link{t: t, to: to, lane: lane, wake: make(chan struct{}, 1), kick: make(chan struct{}, 1),
-		size: memory.NewQueue(t, t.cfg.QueueBytesMax)}
+		size: memory.NewQueue(&t.queuePool, t.cfg.QueueBytesMax)}
 }
 
 // put queues the longest prefix of batch that fits and reports the rest as dropped. It does not block and does not
