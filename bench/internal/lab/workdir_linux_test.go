@@ -30,8 +30,9 @@ func withoutRoot(f func() error) error {
 // A build can leave read-only directories behind. They must not stop the lab, or any later lab.
 func TestWorkDirWithReadOnlyDirectories(t *testing.T) {
 	root := t.TempDir()
-	err := errors.Join(os.Chmod(filepath.Dir(root), 0o755), os.Chmod(root, 0o777), withoutRoot(func() error {
-		w := &workDir{Path: filepath.Join(root, WorkName), disks: &Disks{}}
+	t.Chdir(root) // Another user may be unable to reach root through TMPDIR.
+	err := errors.Join(os.Chmod(root, 0o777), withoutRoot(func() error {
+		w := &workDir{Path: WorkName, disks: &Disks{}}
 		cache := filepath.Join(w.Path, "base", "cache", "module")
 		return errors.Join(os.MkdirAll(cache, 0o755), os.WriteFile(filepath.Join(cache, "file"), nil, 0o444),
 			os.Chmod(cache, 0o555), os.Chmod(filepath.Dir(cache), 0), w.Close())
