@@ -256,7 +256,9 @@ func (b *repairBed) worksWith(name string, set func(*Config)) error {
 	if files := b.countFiles(id, ""); files > 100 {
 		return fmt.Errorf("the node has %d files", files)
 	}
-	if shared := b.countFiles(id, ".shared"); (shared > 0) != (name == "SharedBatchBytes/min") {
+	// The frames of the WAL count as dead space, so the grouping of commits decides whether a shared segment is packed.
+	shared := b.countFiles(id, ".shared") + b.countFiles(id, ".packed")
+	if (shared > 0) != (name == "SharedBatchBytes/min") {
 		return fmt.Errorf("the node has %d shared segments", shared)
 	}
 	return b.readRange(id, 0, b.records)
