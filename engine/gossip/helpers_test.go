@@ -7,6 +7,7 @@ import (
 	"net"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"dyno/engine/ids"
@@ -142,6 +143,7 @@ func until(t testing.TB, what string, cond func() bool) {
 	for !cond() {
 		select {
 		case <-tick.C:
+			synctest.Wait() // memberlist's timers fire at the same instants
 		case <-deadline.C:
 			t.Fatalf("timed out waiting for: %s", what)
 		}

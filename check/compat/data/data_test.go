@@ -158,13 +158,18 @@ func (c *cluster) produce(from, to int) {
 			list = append(list, record(p, n))
 		}
 	}
-	c.await("the client has a producer id", func() bool { // see package simtest
-		_, _, err := client.ProducerID(c.ctx())
-		return err == nil
-	})
+	c.awaitProducerID(client)
 	if err := client.ProduceSync(c.ctx(), list...).FirstErr(); err != nil {
 		c.t.Fatal(err)
 	}
+}
+
+// awaitProducerID follows the first rule of package simtest.
+func (c *cluster) awaitProducerID(client *kgo.Client) {
+	c.await("the client has a producer id", func() bool {
+		_, _, err := client.ProducerID(c.ctx())
+		return err == nil
+	})
 }
 
 func (c *cluster) ctx() context.Context {

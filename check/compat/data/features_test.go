@@ -183,6 +183,7 @@ func (c *cluster) update(versions ...string) {
 	c.t.Helper()
 	client := c.client(kgo.DefaultProduceTopic(table))
 	defer client.Close()
+	c.awaitProducerID(client)
 	last := versions[len(versions)-1]
 	for _, version := range versions {
 		var list []*kgo.Record
