@@ -127,6 +127,11 @@ func withTestbed(ctx context.Context, b *lab.CellEnv, s Setup,
 	return errors.Join(err, b.Lab.Work.Settle(t.trial.Dir))
 }
 
+// memoryLimit returns the environment variable for dyno up, which divides its limit among the nodes.
+func (s Setup) memoryLimit() string {
+	return fmt.Sprintf("GOMEMLIMIT=%d", s.MemoryBytes/100*heapPercent*int64(s.Nodes))
+}
+
 // configure chooses the brokers' program and settings, and notes the free disk space.
 func (t *testbed) configure() (err error) {
 	if t.freeAtRun, err = machine.FreeBytes(t.env.Dir); err != nil {
@@ -140,8 +145,7 @@ func (t *testbed) configure() (err error) {
 		t.trial.Dyno = []string{t.Binary}
 	}
 	if t.MemoryBytes > 0 {
-		limit := fmt.Sprintf("GOMEMLIMIT=%d", t.MemoryBytes/100*heapPercent)
-		t.trial.Dyno = append([]string{"env", limit}, t.trial.Dyno...)
+		t.trial.Dyno = append([]string{"env", t.memoryLimit()}, t.trial.Dyno...)
 	}
 	if !t.Kafka {
 		storage := lab.NewStorage(t.BudgetBytes, t.Nodes, t.Partitions, t.Nodes)

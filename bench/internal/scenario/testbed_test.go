@@ -28,3 +28,9 @@ func TestSettingsReachTheGenerator(t *testing.T) {
 		t.Errorf("got %+v, %v; want five consumers that create and write nothing", c, err)
 	}
 }
+
+func TestEachNodeGetsTheMemoryLimit(t *testing.T) {
+	if got := (Setup{Nodes: 3, MemoryBytes: 1000}).memoryLimit(); got != "GOMEMLIMIT=2550" {
+		t.Errorf("got %s, want 850 bytes for each of three nodes", got)
+	}
+}
