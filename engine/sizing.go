@@ -155,9 +155,9 @@ func storedSegmentBytes(fs vfs.FS, dir string) (smallest int64) {
 func (n *Node) logSizing() {
 	c := &n.cfg
 	if c.Limits.MemoryBytes < math.MaxInt64 {
-		n.logger.Info("sized for the memory limit", "limit_bytes", c.Limits.MemoryBytes, "tail_bytes", n.memory.Tail,
-			"request_bytes_max", c.Limits.RequestBytesMax, "connections_max", c.Limits.ConnectionsMax,
-			"buffer_percent", n.memory.BufferPercent)
+		n.logger.Info("sized for the memory limit", "limit_bytes", c.Limits.MemoryBytes,
+			"tail_bytes", n.memory.TailMax, "request_bytes_max", c.Limits.RequestBytesMax,
+			"connections_max", c.Limits.ConnectionsMax, "buffer_percent", n.memory.BufferPercent)
 	}
 	if n.memory.Excess > 0 {
 		n.logger.Warn("the budgets exceed the memory limit: lower wal.tail_bytes or limits.request_bytes_max",

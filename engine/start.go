@@ -247,7 +247,7 @@ func (n *Node) openLog() error {
 		SegmentBytes: n.cfg.WAL.SegmentBytes, SpareSegments: n.cfg.WAL.SpareSegments, Space: n.cfg.WAL.Space,
 		Salvage: n.peers != nil || n.cfg.WAL.Salvage, Notice: walNotices(n.events),
 		Progress:  func(done, total int64) { life.SetProgress("reading the log: %d of %d MB", done/1e6, total/1e6) },
-		HeadBytes: partition.ReplayBytes, HeadsBytesMax: n.memory.ReplayHeads,
+		HeadBytes: partition.ReplayBytes, HeadsBytesMax: n.memory.TailMax,
 		QueueBytesMax: n.cfg.reserves().InFlightBytes(),
 		WriteBytesMax: n.memory.Frame, OversizeBytesMax: entryBytesMax + pieceSlackBytes,
 	})
@@ -316,7 +316,7 @@ func (n *Node) batchBytesMax() int64 {
 func (n *Node) openRaft() (err error) {
 	experiment, now, reserves := n.cfg.Experiment, n.cfg.Now, n.cfg.reserves()
 	cfg := multiraft.Config{
-		Node: n.dir.Node, Log: n.raftLog(), Listener: n.events, TailBytes: n.memory.Tail,
+		Node: n.dir.Node, Log: n.raftLog(), Listener: n.events, TailBytes: n.memory.TailMax,
 		Tick: n.cfg.Timeouts.tick(), Poll: experiment.PollInterval(), Clock: n.cfg.BootTime,
 		Workers: n.workers(), MailboxBytesMax: n.memory.Mailbox, ReadAheadBytesMax: n.memory.ReadAhead,
 		ProposalBytesMax: n.memory.Proposals,
@@ -486,6 +486,7 @@ func (n *Node) serve() (err error) {
 		return fmt.Errorf("start the Kafka server: %w", err)
 	}
 	n.onClose(n.front.Close)
+	n.startTailLoan()
 	n.pages = &adminhttp.Parts{
 		Config: n.admin.Config, KafkaAddr: n.KafkaAddr(), AdminAddr: n.AdminAddr(),
 		Storage: n.storage, Raft: n.raft, Kafka: n.front, Backend: n.backend, Groups: n.groups,

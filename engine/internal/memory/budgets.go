@@ -2,7 +2,8 @@
 //
 // The division happens once, when the node starts. The state that clients create gets fixed shares, because a node
 // refuses clients at these budgets. The buffers, at whose budgets clients only wait, divide the rest. No budget depends
-// on the number of peers: the queues to all peers share one QueuePool, however many nodes join later.
+// on the number of peers: the queues to all peers share one QueuePool, however many nodes join later. Most nodes
+// have little state, so the cache of the newest entries borrows from the state's shares.
 //
 // An empty buffer accepts one item of any size, so the budgets do not limit the size of a record. docs/node.md lists
 // the budgets, and the memory that has no budget.
@@ -18,7 +19,10 @@ const (
 	LimitMin = 64 << 20
 	// bufferPercentMin keeps a node usable if the sizes that its operator has set leave too little memory.
 	bufferPercentMin = 20
-	unbounded        = math.MaxInt64
+	// queueSlack is the room in the queue to a peer beside the send windows. The queue also counts the write in
+	// progress, a part of which the peer may have acknowledged, and one message may exceed each window.
+	queueSlack = 2 << 20
+	unbounded  = math.MaxInt64
 )
 
 // Node describes a node whose memory is to be divided.
@@ -55,8 +59,10 @@ type Budgets struct {
 	// Proposals limits the batches that wait for one Raft worker, which are a part of Requests. A worker refuses
 	// further batches, so this limit does not shrink with the buffers.
 	Proposals int64
-	// ReplayHeads is the cache of entry heads, which is used only while the other buffers are still empty.
-	ReplayHeads int64
+	// TailMax is the size of the cache while it borrows memory that the state does not use; see TailPercent. A follower
+	// whose next entry leaves the cache is fed from the disk, and then stays behind until the load falls. TailMax also
+	// limits the entry heads during the replay of the WAL, when the other buffers are still empty.
+	TailMax int64
 
 	// Limits on memory that has no budget; see kafka.Config and partition.Cleaning.
 	Connections, Decoders, Slab, Unsent int
@@ -90,7 +96,7 @@ func (n Node) fixedBudgets() Budgets {
 		TransactionalIDs: share(32, 2<<30), Transactions: share(128, 512<<20),
 		Workers: int(share(256<<20, int64(n.WorkersMax))), Frame: max(4<<20, share(64, 12<<20)),
 		Request: cmp.Or(n.RequestBytes, share(8, 100<<20)), ConnectionRequests: share(32, 64<<20),
-		Fetch: share(64, 55<<20), ReplayHeads: cmp.Or(n.TailBytes, share(8, 128<<20)),
+		Fetch: share(64, 55<<20), TailMax: cmp.Or(n.TailBytes, share(8, 128<<20)),
 		Connections: int(share(256<<10, 10_000)), Decoders: int(share(512<<20, math.MaxInt32)),
 		Slab: int(max(16<<10, share(8<<10, 256<<10))), Inflated: share(16, unbounded),
 	}
@@ -111,7 +117,7 @@ func (n Node) sizeBuffers(b *Budgets, percent int64) {
 	// The Fetch responses shrink last, because the node disconnects slow consumers when this budget is used up.
 	b.Fetches = n.shares(min(2*percent, 100))(8, 1<<30)
 	b.Mailbox, b.ReadAhead = share(8*workers, 64<<20), share(32*workers, 32<<20)
-	if b.PeerQueue = share(16, 64<<20); n.HasPeers {
+	if b.PeerQueue = min(share(8, 64<<20), share(16, 64<<20)+queueSlack); n.HasPeers {
 		b.PeerQueues = poolFor(b.PeerQueue)
 	}
 	// Without room for a whole segment, the offloader reads each entry from the disk by itself.
@@ -126,13 +132,24 @@ func (n Node) shares(percent int64) func(divisor, most int64) int64 {
 	return func(divisor, most int64) int64 { return max(1, min(bytes/divisor, most)) }
 }
 
-// sum returns the memory that a node takes if all budgets are used up.
-func (n Node) sum(b *Budgets) int64 {
+// TailPercent returns the percentage of TailMax that the cache may use beside the given bytes of state. The cache
+// borrows at most a quarter of the state's unused memory, because the state can grow before the cache has shrunk.
+func (b *Budgets) TailPercent(stateBytes int64) int64 {
+	loan := min(max(b.stateMax()-stateBytes, 0)/4, b.TailMax-b.Tail)
+	return int64(float64(b.Tail+loan) / float64(b.TailMax) * 100)
+}
+
+// stateMax returns the memory that the state of clients can take.
+func (b *Budgets) stateMax() int64 {
 	// Small topics, markers, and existing groups and transactions may exceed their budgets; see
 	// partition.ProducerBudget and coordinator.Priority.
-	state := b.Metadata + b.Producers + b.Producers/8*3 + b.Producers/32 + (b.Offsets+b.Transactions)*5/4 +
+	return b.Metadata + b.Producers + b.Producers/8*3 + b.Producers/32 + (b.Offsets+b.Transactions)*5/4 +
 		b.Members*3/2 + b.TransactionalIDs
+}
+
+// sum returns the memory that a node takes if all budgets are used up.
+func (n Node) sum(b *Budgets) int64 {
 	// The heads of evicted entries come on top of the cache, and the fetch sessions on top of the responses.
-	return state + b.Tail*5/4 + b.Requests + b.Fetches*9/8 + int64(b.Workers)*(b.Mailbox+b.ReadAhead) + b.PeerQueues +
-		min(b.Frame, n.SegmentBytes) + min(b.SegmentCopy, n.SegmentBytes) + b.Keys
+	return b.stateMax() + b.Tail*5/4 + b.Requests + b.Fetches*9/8 + int64(b.Workers)*(b.Mailbox+b.ReadAhead) +
+		b.PeerQueues + min(b.Frame, n.SegmentBytes) + min(b.SegmentCopy, n.SegmentBytes) + b.Keys
 }

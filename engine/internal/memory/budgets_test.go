@@ -54,13 +54,29 @@ func TestBudgetsFitTheLimit(t *testing.T) {
 	})
 }
 
+func TestCacheBorrowsOnlyUnusedMemory(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		n := drawNode(t)
+		b := Divide(n)
+		if b.TailMax != min(n.Limit/8, 128<<20) || b.TailPercent(0) != 100 {
+			t.Fatalf("a node without state has %d %% of its cache: %+v", b.TailPercent(0), b)
+		}
+		unused := rapid.Int64Range(0, b.stateMax()).Draw(t, "unused")
+		own := b.Tail
+		b.Tail = b.TailMax / 100 * b.TailPercent(b.stateMax()-unused)
+		if worstCase(n, &b)+b.PeerQueues-unused > n.Limit || b.Tail < own-b.TailMax/50 {
+			t.Fatalf("the cache has %d bytes, of which %d are its own: %+v", b.Tail, own, b)
+		}
+	})
+}
+
 func TestBuffersMakeRoomForExplicitSizes(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		n := drawNode(t)
 		n.TailBytes = n.Limit / rapid.Int64Range(1, 64).Draw(t, "tail divisor")
 		n.RequestBytes = 1 << rapid.IntRange(10, 30).Draw(t, "request bits")
 		b := Divide(n)
-		if b.Tail != n.TailBytes || b.Request != n.RequestBytes || b.Requests < b.Request {
+		if b.Tail != n.TailBytes || b.TailMax != b.Tail || b.Request != n.RequestBytes || b.Requests < b.Request {
 			t.Fatalf("an explicit size does not apply: %+v", b)
 		}
 		if worstCase(n, &b)+b.PeerQueues > n.Limit+b.Excess || b.Excess > 0 && b.BufferPercent != bufferPercentMin {
@@ -83,7 +99,7 @@ func TestLargeNodesHaveFullBuffers(t *testing.T) {
 		Metadata: 96 << 20, Producers: 1 << 30, Offsets: 4 << 30, Members: 2 << 30, TransactionalIDs: 2 << 30,
 		Transactions: 512 << 20, BufferPercent: 100, Tail: 128 << 20, Requests: 1 << 30, Fetches: 1 << 30, Workers: 16,
 		Mailbox: 64 << 20, ReadAhead: 32 << 20, Frame: 12 << 20, Request: 100 << 20, ConnectionRequests: 64 << 20,
-		Acks0Requests: 16 << 20, Fetch: 55 << 20, PeerQueue: 64 << 20, ReplayHeads: 128 << 20, Connections: 10_000,
+		Acks0Requests: 16 << 20, Fetch: 55 << 20, PeerQueue: 64 << 20, TailMax: 128 << 20, Connections: 10_000,
 		Decoders: math.MaxInt32, Slab: 256 << 10, Proposals: 64 << 20,
 		PeerQueues: got.PeerQueues, SegmentCopy: got.SegmentCopy, Keys: got.Keys, Inflated: got.Inflated,
 	}
