@@ -2,10 +2,11 @@ package benchmark
 
 import (
 	"context"
-	"crypto/sha256"
 	"fmt"
 	"io"
 	"os"
+
+	"github.com/cespare/xxhash/v2"
 
 	"dyno/bench/build"
 	"dyno/bench/gate"
@@ -14,16 +15,16 @@ import (
 	"dyno/bench/record"
 )
 
-// FileHash returns a short hash of a file's contents.
+// FileHash returns a short hash of a file's contents. The hash tells builds apart, and is not cryptographic.
 func FileHash(path string) (string, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return "", err
 	}
 	defer f.Close()
-	h := sha256.New()
+	h := xxhash.New()
 	_, err = io.Copy(h, f)
-	return fmt.Sprintf("%.8x", h.Sum(nil)), err
+	return fmt.Sprintf("%016x", h.Sum64()), err
 }
 
 // Measures describes the workload and the measured values of each run in a comparison.
