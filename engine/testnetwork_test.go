@@ -18,7 +18,11 @@ import (
 // goroutines of the test wait, so that a busy machine causes no timeout.
 func simulate(t *testing.T, test func(*testing.T)) {
 	t.Parallel()
-	synctest.Test(t, test)
+	synctest.Test(t, func(t *testing.T) {
+		// The clock stops after the last cleanup, but a closed client does not wait for its delayed reads.
+		t.Cleanup(func() { time.Sleep(time.Second) })
+		test(t)
+	})
 }
 
 // pass lets simulated time pass.

@@ -1,11 +1,12 @@
 // Package simtest runs a test on the simulated clock of testing/synctest, with an in-memory network. The timeouts of
 // such a test do not depend on the speed of the machine, and waiting takes no real time.
 //
-// A franz-go client in a bubble must follow three rules:
+// A franz-go client in a bubble must follow four rules:
 //
 //   - It must call ProducerID before it produces to several brokers at once. Otherwise one goroutine requests the id
 //     while other goroutines wait for a sync.Mutex, and the clock stops.
 //   - It must not commit offsets while it joins a group, for the same reason. Automatic commits begin after 5 s.
+//   - If it consumes, its reads from a connection must not sleep, because it holds a sync.Mutex while it ends a fetch.
 //   - It must not decode zstd with the default decompressor. The finalizer of the decoder closes a channel from outside
 //     the bubble, which crashes the process at a later garbage collection.
 package simtest
