@@ -176,7 +176,7 @@ test-slow: ## run only the slow tests, named TestLong…; ONLY=regexp selects by
 	DYNO_LONG=1 $(GO) test -p $(SLOWPROCS) -vet=off -count 1 -timeout 60m -run '^TestLong($(or $(ONLY),$(LONG)))' $(SLOW)
 
 .PHONY: race
-race: ## run the tests of the concurrent packages under the race detector; RUN=regexp selects tests
+race: ## run the short form of the concurrent packages' tests under the race detector; RUN=regexp selects tests
 	$(GO) test -race -short -vet=off -p $(PROCS) -timeout 20m -run '$(value RUN)' $(CONCURRENT)
 
 # The simulation of Raft groups uses one core, so it runs beside the simulation of whole nodes, and reports last.
