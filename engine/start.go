@@ -486,7 +486,7 @@ func (n *Node) serve() (err error) {
 		return fmt.Errorf("start the Kafka server: %w", err)
 	}
 	n.onClose(n.front.Close)
-	n.startTailLoan()
+	n.startMemoryLoans()
 	n.pages = &adminhttp.Parts{
 		Config: n.admin.Config, KafkaAddr: n.KafkaAddr(), AdminAddr: n.AdminAddr(),
 		Storage: n.storage, Raft: n.raft, Kafka: n.front, Backend: n.backend, Groups: n.groups,

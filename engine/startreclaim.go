@@ -205,7 +205,7 @@ func (n *Node) startOffloader() {
 	n.storage.Shared.Sorting = &store.Sorting{
 		Allowed:    func() bool { return node.meta.Image().Level() >= metadata.LevelSorted },
 		LowOnSpace: lowOnSpace, After: n.cfg.WAL.SortAfter, RunBytes: n.cfg.WAL.SharedBatchBytes,
-		BufferBytes: func() int64 { return n.memory.SegmentCopy },
+		BufferBytes: func() int64 { return n.memory.SortBytes(n.lastStateBytes.Load()) },
 	}
 	n.offloadLoop = reclaim.StartLoop(n.offloader, reclaim.LoopConfig{
 		Node: node, Every: n.cfg.WAL.MoveEvery, Wake: n.wake.offloader, Logger: n.logger,

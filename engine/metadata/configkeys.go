@@ -208,7 +208,7 @@ var brokerKeys = []Key{
 		Doc: "Has no effect, because each node limits the rate at which it sends data to lagging replicas."},
 	{Name: "log.cleaner.dedupe.buffer.size", Type: TypeLong, Default: "268435456", min: 1 << 10,
 		Doc: "Memory for the keys that compaction maps, in bytes. A key takes 20 bytes. The node uses at most a " +
-			"sixteenth of its memory limit."},
+			"sixteenth of the memory for its buffers."},
 	{Name: "log.cleaner.delete.retention.ms", Type: TypeLong, Default: "86400000",
 		Doc: "Default for delete.retention.ms."},
 	{Name: "log.cleaner.io.max.bytes.per.second", Type: TypeDouble, Default: "268435456", min: 1, max: math.MaxInt64,

@@ -3,7 +3,7 @@
 // The division happens once, when the node starts. The state that clients create gets fixed shares, because a node
 // refuses clients at these budgets. The buffers, at whose budgets clients only wait, divide the rest. No budget depends
 // on the number of peers: the queues to all peers share one QueuePool, however many nodes join later. Most nodes
-// have little state, so the cache of the newest entries borrows from the state's shares.
+// have little state, so the cache of the newest entries and sorting borrow from the state's shares.
 //
 // An empty buffer accepts one item of any size, so the budgets do not limit the size of a record. docs/node.md lists
 // the budgets, and the memory that has no budget.
@@ -22,7 +22,9 @@ const (
 	// queueSlack is the room in the queue to a peer beside the send windows. The queue also counts the write in
 	// progress, a part of which the peer may have acknowledged, and one message may exceed each window.
 	queueSlack = 2 << 20
-	unbounded  = math.MaxInt64
+	// sortsMax is how many segments are sorted at a time: one in idle time, and one to free space.
+	sortsMax  = 2
+	unbounded = math.MaxInt64
 )
 
 // Node describes a node whose memory is to be divided.
@@ -51,7 +53,8 @@ type Budgets struct {
 	ReadAhead     int64 // for each Raft worker
 	PeerQueues    int64 // the QueuePool
 	Frame         int64 // the largest WAL frame
-	SegmentCopy   int64 // a segment that is being copied or sorted
+	SegmentCopy   int64 // the offloader's copy of a segment
+	Sort          int64 // for each of sortsMax sorts; see SortBytes
 	Keys          int64 // the keys of log compaction
 
 	// Limits within the budgets above.
@@ -113,15 +116,16 @@ func (n Node) sizeBuffers(b *Budgets, percent int64) {
 	b.BufferPercent, b.Tail, b.Keys = percent, cmp.Or(n.TailBytes, share(8, 128<<20)), share(16, unbounded)
 	// The largest request must get its turn beside a connection that has all its requests in flight.
 	b.Requests = max(share(8, 1<<30), min(1<<30, b.Request+max(b.ConnectionRequests, b.Request/2*percent/100)))
-	b.Acks0Requests = share(32, 16<<20)
+	b.Acks0Requests, b.Sort = share(32, 16<<20), max(1<<20, share(64, 8<<20))
 	// The Fetch responses shrink last, because the node disconnects slow consumers when this budget is used up.
 	b.Fetches = n.shares(min(2*percent, 100))(8, 1<<30)
 	b.Mailbox, b.ReadAhead = share(8*workers, 64<<20), share(32*workers, 32<<20)
 	if b.PeerQueue = min(share(8, 64<<20), share(16, 64<<20)+queueSlack); n.HasPeers {
 		b.PeerQueues = poolFor(b.PeerQueue)
 	}
-	// Without room for a whole segment, the offloader reads each entry from the disk by itself.
-	if b.SegmentCopy = n.Limit / 6; b.SegmentCopy < n.SegmentBytes {
+	// Without room for a whole segment, the offloader reads each entry from the disk by itself. The smallest nodes
+	// cannot spare a full sixth, because several budgets have a minimum.
+	if b.SegmentCopy = (n.Limit - LimitMin/2) / 6; b.SegmentCopy < n.SegmentBytes {
 		b.SegmentCopy = share(6, unbounded)
 	}
 }
@@ -133,10 +137,16 @@ func (n Node) shares(percent int64) func(divisor, most int64) int64 {
 }
 
 // TailPercent returns the percentage of TailMax that the cache may use beside the given bytes of state. The cache
-// borrows at most a quarter of the state's unused memory, because the state can grow before the cache has shrunk.
+// borrows at most a quarter of the state's unused memory.
 func (b *Budgets) TailPercent(stateBytes int64) int64 {
 	loan := min(max(b.stateMax()-stateBytes, 0)/4, b.TailMax-b.Tail)
 	return int64(float64(b.Tail+loan) / float64(b.TailMax) * 100)
+}
+
+// SortBytes returns the size of a sort's buffer beside the given bytes of state. A sort borrows at most a third of the
+// state's unused memory. It reads its segment several times if the buffer is smaller than the segment.
+func (b *Budgets) SortBytes(stateBytes int64) int64 {
+	return b.Sort + max(b.stateMax()-stateBytes, 0)/(sortsMax+1)
 }
 
 // stateMax returns the memory that the state of clients can take.
@@ -151,5 +161,6 @@ func (b *Budgets) stateMax() int64 {
 func (n Node) sum(b *Budgets) int64 {
 	// The heads of evicted entries come on top of the cache, and the fetch sessions on top of the responses.
 	return b.stateMax() + b.Tail*5/4 + b.Requests + b.Fetches*9/8 + int64(b.Workers)*(b.Mailbox+b.ReadAhead) +
-		b.PeerQueues + min(b.Frame, n.SegmentBytes) + min(b.SegmentCopy, n.SegmentBytes) + b.Keys
+		b.PeerQueues + min(b.Frame, n.SegmentBytes) + min(b.SegmentCopy, n.SegmentBytes) + b.Keys +
+		sortsMax*min(b.Sort, n.SegmentBytes)
 }

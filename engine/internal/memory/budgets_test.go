@@ -33,7 +33,7 @@ func stallPeers(b *Budgets, peers int) (bytes int64) {
 func worstCase(n Node, b *Budgets) int64 {
 	return b.Metadata + b.Producers/32*45 + b.Offsets/4*5 + b.Members/2*3 + b.TransactionalIDs + b.Transactions/4*5 +
 		b.Tail + b.Tail/4 + b.Requests + b.Fetches + b.Fetches/8 + int64(b.Workers)*(b.Mailbox+b.ReadAhead) +
-		min(b.Frame, n.SegmentBytes) + min(b.SegmentCopy, n.SegmentBytes) + b.Keys
+		min(b.Frame, n.SegmentBytes) + min(b.SegmentCopy, n.SegmentBytes) + b.Keys + 2*min(b.Sort, n.SegmentBytes)
 }
 
 func TestBudgetsFitTheLimit(t *testing.T) {
@@ -54,7 +54,18 @@ func TestBudgetsFitTheLimit(t *testing.T) {
 	})
 }
 
-func TestCacheBorrowsOnlyUnusedMemory(t *testing.T) {
+// The memory is tightest where a whole segment just fits, and random limits rarely hit these points.
+func TestEverySmallLimitFits(t *testing.T) {
+	for limit := int64(LimitMin); limit <= 512<<20; limit += 1 << 20 {
+		for segment := int64(1 << 20); segment <= limit/5; segment += 1 << 20 {
+			if b := Divide(Node{Limit: limit, WorkersMax: 4, SegmentBytes: segment, HasPeers: true}); b.Excess > 0 {
+				t.Fatalf("with a limit of %d and segments of %d bytes: %+v", limit, segment, b)
+			}
+		}
+	}
+}
+
+func TestLoansTakeOnlyUnusedMemory(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		n := drawNode(t)
 		b := Divide(n)
@@ -63,6 +74,7 @@ func TestCacheBorrowsOnlyUnusedMemory(t *testing.T) {
 		}
 		unused := rapid.Int64Range(0, b.stateMax()).Draw(t, "unused")
 		own := b.Tail
+		b.Sort = b.SortBytes(b.stateMax() - unused)
 		b.Tail = b.TailMax / 100 * b.TailPercent(b.stateMax()-unused)
 		if worstCase(n, &b)+b.PeerQueues-unused > n.Limit || b.Tail < own-b.TailMax/50 {
 			t.Fatalf("the cache has %d bytes, of which %d are its own: %+v", b.Tail, own, b)
@@ -100,7 +112,7 @@ func TestLargeNodesHaveFullBuffers(t *testing.T) {
 		Transactions: 512 << 20, BufferPercent: 100, Tail: 128 << 20, Requests: 1 << 30, Fetches: 1 << 30, Workers: 16,
 		Mailbox: 64 << 20, ReadAhead: 32 << 20, Frame: 12 << 20, Request: 100 << 20, ConnectionRequests: 64 << 20,
 		Acks0Requests: 16 << 20, Fetch: 55 << 20, PeerQueue: 64 << 20, TailMax: 128 << 20, Connections: 10_000,
-		Decoders: math.MaxInt32, Slab: 256 << 10, Proposals: 64 << 20,
+		Decoders: math.MaxInt32, Slab: 256 << 10, Proposals: 64 << 20, Sort: 8 << 20,
 		PeerQueues: got.PeerQueues, SegmentCopy: got.SegmentCopy, Keys: got.Keys, Inflated: got.Inflated,
 	}
 	if got != want || min(got.PeerQueues, got.SegmentCopy, got.Keys, got.Inflated) < 1<<40 {

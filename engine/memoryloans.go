@@ -2,22 +2,24 @@ package engine
 
 import (
 	"context"
+	"math"
 	"time"
 
 	"dyno/engine/internal/lifecycle"
 )
 
-// tailLoanInterval is how often a small node fits the cache of the newest entries to the state of its clients.
-const tailLoanInterval = 250 * time.Millisecond
+// loanInterval is how often a node with a memory limit measures the state of its clients.
+const loanInterval = 250 * time.Millisecond
 
-// startTailLoan starts the goroutine that returns the memory which the cache has borrowed; see memory.Budgets.TailMax.
-func (n *Node) startTailLoan() {
-	if n.memory.TailMax == n.memory.Tail {
+// startMemoryLoans starts the goroutine that takes memory back from the cache and from sorting when the state grows.
+func (n *Node) startMemoryLoans() {
+	if n.cfg.Limits.MemoryBytes == math.MaxInt64 {
 		return
 	}
 	logged := false
-	n.onClose(lifecycle.Every(tailLoanInterval, func(context.Context) {
+	n.onClose(lifecycle.Every(loanInterval, func(context.Context) {
 		state := n.stateBytes()
+		n.lastStateBytes.Store(state)
 		percent := n.memory.TailPercent(state)
 		if n.raft.ScaleTail(percent); percent < 100 && !logged {
 			logged = true
