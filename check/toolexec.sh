@@ -3,9 +3,9 @@
 #
 #	check/toolexec.sh LOCKDIR TOOL [ARGUMENT...]
 #
-# make test runs more packages than there are cores, because many tests wait for timers. The tools run at a lower
-# priority, so they fill these gaps without delaying the tests. Tools that share a core need about a tenth more
-# CPU time, so each tool holds one of the lock files in LOCKDIR, and there is one file for each core.
+# make test runs more packages than there are cores, because many tests wait for timers, and the tools fill these
+# gaps. Tools that share a core need about a tenth more CPU time, so each tool holds one of the lock files in LOCKDIR,
+# and there is one file for each core. The tools keep the normal priority: at a lower one, other programs starve them.
 set -eu
 locks=$1
 shift
@@ -17,8 +17,8 @@ export GOMAXPROCS=1 GOGC=off GOMEMLIMIT=1GiB
 cores=$(OMP_NUM_THREADS= nproc) # The variable would override the number of cores.
 for slot in $(seq "$cores"); do
 	exec 9>"$locks/$slot"
-	if flock -n 9; then exec nice "$@"; fi
+	if flock -n 9; then exec "$@"; fi
 done
 exec 9>"$locks/$(($$ % cores + 1))"
 flock 9
-exec nice "$@"
+exec "$@"
