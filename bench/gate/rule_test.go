@@ -2,9 +2,11 @@ package gate
 
 import (
 	"errors"
+	"fmt"
 	"math"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 )
 
@@ -142,5 +144,8 @@ func TestFalsePassOfAllAnalyses(t *testing.T) {
 	if d.Verdict != Pass || len(d.Rule.Looks) != 1 || d.FalsePass != r.FalsePass() {
 		t.Errorf("%s after looks at %v, false in at most %v, want %v", d.Verdict, d.Rule.Looks, d.FalsePass,
 			r.FalsePass())
+	}
+	if want := fmt.Sprintf("at most %.2g %%", 100*r.FalsePass()); !strings.Contains(d.Reason, want) {
+		t.Errorf("the reason is %q, want a probability of %s", d.Reason, want)
 	}
 }

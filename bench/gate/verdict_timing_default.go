@@ -212,7 +212,7 @@ func (s *sequentialJudge) conclude(d *Decision, blocks int) bool {
 	case head > base+invalidSurplusMax:
 		d.Verdict, d.Reason = Inconclusive, tooManyInvalid(blocks, base, head)
 	default:
-		d.Verdict, d.Reason = Pass, s.withinBounds(blocks)
+		d.Verdict, d.Reason = Pass, d.withinBounds(blocks)
 		return last || blocks >= s.Sequential.PassFrom
 	}
 	return last

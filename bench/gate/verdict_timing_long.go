@@ -167,7 +167,7 @@ func (j *judge) decide(d *Decision) {
 		open := d.undecided()
 		base, head := countInvalid(j.main.rejected, j.Slots(n))
 		if open == "" && head <= base+invalidSurplusMax {
-			d.Verdict, d.Reason = Pass, j.withinBounds(n)
+			d.Verdict, d.Reason = Pass, d.withinBounds(n)
 			if why := j.hiddenByLag(j.Slots(n)); why != "" {
 				d.Verdict, d.Reason = Unmeasurable, why
 			}
@@ -184,10 +184,11 @@ func (j *judge) decide(d *Decision) {
 	}
 }
 
-func (r Rule) withinBounds(blocks int) string {
+// withinBounds returns the reason for a PASS.
+func (d *Decision) withinBounds(blocks int) string {
 	text := fmt.Sprintf("every metric is within its bound after %d blocks; a regression as large as the bound passes "+
-		"with a probability of at most %.2g %%", blocks, 100*r.FalsePass())
-	if r.Totals {
+		"with a probability of at most %.2g %%", blocks, 100*d.FalsePass)
+	if d.Rule.Totals {
 		text += ", unless it is too rare to occur in these blocks"
 	}
 	return text
