@@ -115,6 +115,9 @@ func (m *Macro) Run(ctx context.Context, runs []Run, programOf func(int) (string
 		r.out.Seconds = time.Since(began).Seconds() / RunsPerBlock
 		for _, metric := range r.Turn.Settled { // so that the medians cover the same blocks as the verdict
 			delete(r.out.Values, metric)
+			for _, name := range relatedValues[metric] {
+				delete(r.out.Values, name)
+			}
 		}
 	}
 	if err = cmp.Or(ctx.Err(), err); err == nil && slices.ContainsFunc(block, (*macroRun).ended) {

@@ -26,6 +26,14 @@ const (
 	LoadRecords = "records" // number of records in the saturated phase
 )
 
+// relatedValues lists the informational values that a reader compares with a metric. They must cover the same blocks as
+// the metric. Otherwise, the median of the p99 could exceed the median of the maximum.
+var relatedValues = map[string][]string{
+	valueProduceCPU: {"broker_cpu_1", "broker_cpu_2", "broker_cpu_3"},
+	ValueP50:        {"response_p50"},
+	ValueP99:        {"response_p999", "response_max"},
+}
+
 func (m *Macro) Name() string { return "t" }
 
 func (m *Macro) Described() map[string]any {

@@ -54,6 +54,9 @@ func TestLongQuickKeepsItsBrokers(t *testing.T) {
 	if v := outs[0].Values; v[benchmark.ValueConsumeCPU] != 0 || v[benchmark.ValueP50] == 0 {
 		t.Errorf("base measured %v, want only the phases that have an open metric", v)
 	}
+	if v := outs[0].Values; v[benchmark.ValueP99]+v["response_p999"]+v["response_max"] != 0 {
+		t.Errorf("base measured %v, want no value of the tail after the p99 is settled", v)
+	}
 	if cpu := q.CPU(); cpu != 0 {
 		t.Errorf("brokers with %v CPU seconds outlived an invalid run, want fresh brokers for the retry", cpu)
 	}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"path/filepath"
+	"slices"
 	"strings"
 	"text/tabwriter"
 
@@ -85,6 +86,11 @@ func (c *session) explain(w io.Writer, v *conclusion.Verdict) {
 			"By design, two identical %ss look worse in at most %.1f %% of comparisons, before the confirmation;\n"+
 			"any %s that is worse by its bound passes in at most %.1f %%.\n"),
 		v.Decision.Look, 100*rule.PassConfidence, subject, 100*rule.Alpha, subject, 100*v.Decision.FalsePass)
+	if slices.ContainsFunc(c.measures.Columns(), func(col conclusion.Column) bool {
+		return strings.HasSuffix(col.Label, "CPU-s/M")
+	}) {
+		fmt.Fprintln(w, "CPU-s/M: CPU-seconds per million records.")
+	}
 	if c.toolchain != "" && rule.Confirm > 0 && len(v.Decision.Findings) > 0 {
 		fmt.Fprintf(w, "Findings are confirmed on the same machine with relinked programs, so effects specific to "+
 			"this machine are not ruled out.\n")
