@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	grpcbackoff "google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/metadata"
@@ -103,8 +104,10 @@ func (t *Transport) client(raw net.Conn) (*grpc.ClientConn, error) {
 		grpc.WithDisableServiceConfig(),
 		grpc.WithIdleTimeout(0),
 		grpc.WithMaxHeaderListSize(headersBytesMax),
-		// This timeout never fires, because Transport.open sets a shorter deadline.
-		grpc.WithConnectParams(grpc.ConnectParams{MinConnectTimeout: 2 * t.cfg.DialTimeout}),
+		grpc.WithConnectParams(grpc.ConnectParams{
+			Backoff:           grpcbackoff.DefaultConfig, // without a backoff, gRPC redials in a loop until Close
+			MinConnectTimeout: 2 * t.cfg.DialTimeout,     // never fires, because Transport.open has a shorter deadline
+		}),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: t.cfg.PingEvery, Timeout: t.cfg.PingTimeout}),
 	)
 }
