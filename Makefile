@@ -40,7 +40,7 @@ CONCURRENT := ./wal/... ./engine/... ./cmd/internal/localcluster ./internal/proc
 
 # Packages with tests that need the build tag mutants. The names of these tests contain "Mutants". The slowest
 # packages come first, so that they run while the other packages compile.
-MUTATED := ./internal/access/ ./bench/counters/replay/ ./engine/enginetest/ ./wal/ ./engine/internal/reclaim/ ./engine/ ./engine/store/ ./engine/kafka/ ./engine/multiraft/ ./engine/partition/ ./bench/internal/compare/ ./engine/internal/txn/ ./engine/coordinator/ ./internal/mutant/
+MUTATED := ./internal/access/ ./bench/counters/replay/ ./engine/enginetest/ ./wal/ ./engine/internal/reclaim/ ./engine/ ./engine/store/ ./engine/kafka/ ./engine/multiraft/ ./engine/partition/ ./engine/internal/txn/ ./engine/coordinator/ ./internal/mutant/
 
 # An overlay that makes the Go runtime deterministic, for the simulation of whole nodes.
 SEEDED   = $(GO) run ./engine/internal/simulation/overlay .cache/overlay
@@ -143,11 +143,14 @@ test: ## run all tests except the slow tests; make lint runs go vet
 	locks=$$(mktemp -d) && trap 'rm -rf "$$locks"' EXIT && \
 	$(GO) run ./cmd/internal/testprogress $(GO) test -json -p $$(($(PROCS) + 3)) -parallel 6 -toolexec "\"$$PWD/check/toolexec.sh\" \"$$locks\"" -vet=off -timeout 10m $(FIRST) ./...
 
+# The packages that have a file for a build tag. Each tag is vetted apart, so that vet reuses the build of make mutants.
+TAGGED = $$(git grep -l '^//go:build $(1)' '*.go' | xargs dirname | sort -u | sed 's|^|./|')
 .PHONY: lint
 lint: ## run gofmt, go vet (also with build tags, and on the macOS build), staticcheck, errcheck and ineffassign
 	@files=$$(git ls-files '*.go') && bad=$$(gofmt -l $$files) || exit 1; if [ -n "$$bad" ]; then echo "gofmt -w:"; echo "$$bad"; exit 1; fi
 	$(GO) vet ./...
-	$(GO) vet -tags "mutants seeded" $$(git grep -lE '^//go:build (mutants|seeded)' '*.go' | xargs dirname | sort -u | sed 's|^|./|')
+	$(GO) vet -tags mutants $(call TAGGED,mutants)
+	$(GO) vet -tags "mutants seeded" $(call TAGGED,seeded)
 	GOOS=darwin $(GO) vet $$(GOOS=darwin $(GO) list -f '{{range .GoFiles}}cmd/dyno/{{.}} {{end}}' ./cmd/dyno)
 	$(GO) run $(STATICCHECK) ./...
 	$(GO) run $(ERRCHECK) -ignoretests -exclude .errcheck ./...

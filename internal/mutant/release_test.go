@@ -12,7 +12,6 @@ import (
 	"strings"
 	"testing"
 
-	"dyno/bench"
 	"dyno/engine/coordinator"
 	"dyno/engine/kafka"
 	"dyno/engine/metadata"
@@ -20,6 +19,7 @@ import (
 	"dyno/engine/partition"
 	"dyno/engine/replica"
 	"dyno/internal/mutant"
+	"dyno/internal/slowdown"
 	"dyno/wal"
 )
 
@@ -32,7 +32,7 @@ var symbol = regexp.MustCompile(`dyno/(engine|wal|internal)[\w/.()*]*[mM]utant[\
 func secretNames() []string {
 	return slices.DeleteFunc(mutant.Names(), func(name string) bool {
 		return !strings.Contains(name, "-") ||
-			slices.ContainsFunc(bench.Mutants, func(m bench.Mutant) bool { return m.Name == name })
+			slices.ContainsFunc(slowdown.All, func(m slowdown.Slowdown) bool { return m.Name == name })
 	})
 }
 

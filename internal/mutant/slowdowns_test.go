@@ -1,6 +1,6 @@
 //go:build mutants
 
-package compare
+package mutant_test
 
 import (
 	"os/exec"
@@ -9,12 +9,13 @@ import (
 	"testing"
 
 	"dyno/internal/mutant"
+	"dyno/internal/slowdown"
 )
 
 // Each listed mutant must exist in a package of the name that it gives.
 func TestMutantsAreKnown(t *testing.T) {
 	defer mutant.Set("")
-	for _, m := range Mutants {
+	for _, m := range slowdown.All {
 		name := m.Name
 		if m.Size != "" {
 			name += ":2"
@@ -27,8 +28,8 @@ func TestMutantsAreKnown(t *testing.T) {
 
 // The variable that --mutant sets must enable a mutant. The linker would silently ignore a misspelt variable.
 func TestMutantsAreLinked(t *testing.T) {
-	out, err := exec.CommandContext(t.Context(), "go", "test", "-tags", mutantTag, "-vet=off", "-run", "^$",
-		"-ldflags", "-X "+mutantPackage+".linked=no-such", "dyno/wal").CombinedOutput()
+	out, err := exec.CommandContext(t.Context(), "go", "test", "-tags", slowdown.Tag, "-vet=off", "-run", "^$",
+		"-ldflags", "-X "+slowdown.Package+".linked=no-such", "dyno/wal").CombinedOutput()
 	if want := `unknown mutant "no-such"`; err == nil || !strings.Contains(string(out), want) {
 		t.Errorf("a program that was linked with an unknown mutant returned %v, want %q in:\n%s", err, want, out)
 	}
