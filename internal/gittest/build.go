@@ -3,6 +3,7 @@ package gittest
 import (
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"testing"
 )
 
@@ -32,6 +33,8 @@ func BuildDyno(t testing.TB, commit string) string {
 		root = filepath.Join(dir, "checkout")
 	}
 	binary := filepath.Join(dir, "dyno")
-	run(root, "go", "build", "-buildvcs=false", "-o", binary, "./cmd/dyno")
+	// Without -trimpath, Go's build cache would not recognize a commit in a new temporary directory.
+	trim := "-trimpath=" + strconv.FormatBool(commit != "")
+	run(root, "go", "build", "-buildvcs=false", trim, "-ldflags=-w", "-o", binary, "./cmd/dyno")
 	return binary
 }
