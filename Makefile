@@ -143,7 +143,7 @@ test: ## run all tests except the slow tests; make lint runs go vet
 	locks=$$(mktemp -d) && trap 'rm -rf "$$locks"' EXIT && \
 	$(GO) run ./cmd/internal/testprogress $(GO) test -json -p $$(($(PROCS) + 3)) -parallel 6 -toolexec "\"$$PWD/check/toolexec.sh\" \"$$locks\"" -vet=off -timeout 10m $(FIRST) ./...
 
-# The packages that have a file for a build tag. Each tag is vetted apart, so that vet reuses the build of make mutants.
+# The packages that have a file for a build tag. Without the tag seeded, vet reuses the build of make mutants.
 TAGGED = $$(git grep -l '^//go:build $(1)' '*.go' | xargs dirname | sort -u | sed 's|^|./|')
 .PHONY: lint
 lint: ## run gofmt, go vet (also with build tags, and on the macOS build), staticcheck, errcheck and ineffassign

@@ -29,7 +29,7 @@
 //	commits of another broker      internal/compare/other_broker_commits.go; dyno.yaml is read in internal/anybroker
 //	exact counters                 counters/replay; their verdict is in gate/verdict_counters.go
 //	simulated latency and work     internal/simtime
-//	faults that test the gate      internal/compare/mutants.go, and dyno/internal/mutant
+//	faults that test the gate      internal/compare/mutants.go, dyno/internal/slowdown, and dyno/internal/mutant
 //	history of main, gate trials   internal/history
 //	experiments                    internal/experiments, one file each
 //	the order of repetitions       internal/lab/repetition_order.go

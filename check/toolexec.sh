@@ -3,9 +3,9 @@
 #
 #	check/toolexec.sh LOCKDIR TOOL [ARGUMENT...]
 #
-# make test runs more packages than there are cores, because many tests wait for timers, and the tools fill these
-# gaps. Tools that share a core need about a tenth more CPU time, so each tool holds one of the lock files in LOCKDIR,
-# and there is one file for each core. The tools keep the normal priority: at a lower one, other programs starve them.
+# make test runs more packages than there are cores, because many tests wait for timers. Tools that share a core need
+# about a tenth more CPU time, so each tool holds one of the lock files in LOCKDIR, and there is one file for each core.
+# The tools keep the normal priority, because other programs would starve a tool with a lower priority.
 set -eu
 locks=$1
 shift

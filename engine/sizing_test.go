@@ -109,13 +109,13 @@ func TestRetentionKeepsUpOnASmallDisk(t *testing.T) {
 }
 
 // The queue to a peer holds the write in progress, which the peer may have acknowledged already, and the next send
-// window. One message may exceed each window.
+// window. Each window may be exceeded by one message.
 func TestPeerQueueOfASmallNodeHoldsTwoWindows(t *testing.T) {
 	for limit := int64(memoryMin); limit < 512<<20; limit += 1 << 20 {
 		n := Node{memory: memory.Divide(memory.Node{Limit: limit, WorkersMax: 1, SegmentBytes: segmentBytesDefault,
 			HasPeers: true})}
 		if window := n.sendBytes() / 2; n.memory.PeerQueue < 2*(window+messageBytes) {
-			t.Fatalf("with a limit of %d, a queue has %d bytes and a window %d", limit, n.memory.PeerQueue, window)
+			t.Fatalf("limit %d: a queue of %d bytes cannot hold two windows of %d", limit, n.memory.PeerQueue, window)
 		}
 	}
 }

@@ -1,8 +1,8 @@
-// Package slowdown lists the mutants that the lab's flag --mutant offers. Unlike package mutant, it is part of a
-// release. It imports nothing, so that the tests of the mutants do not compile the lab a second time.
+// Package slowdown lists the mutants that the lab's flag --mutant offers. The list is part of a release. This package
+// imports nothing, so that the tests of the mutants do not compile the lab a second time.
 package slowdown
 
-// Slowdown is a deliberate performance regression, used to prove that the regression gate detects it.
+// Slowdown is a mutant that causes a performance regression, to prove that the gate detects the regression.
 // Mutants exist only in binaries built with the mutants tag. A linker flag selects the mutant, because an environment
 // variable would also affect other brokers.
 type Slowdown struct {

@@ -9,7 +9,7 @@ import (
 	"google.golang.org/grpc/connectivity"
 )
 
-// A client whose connection has failed uses no CPU time until it is closed. If gRPC redials without a backoff,
+// A client whose connection has failed stays idle while it waits to be closed. If gRPC redials without a backoff,
 // synctest.Wait never returns, and the test times out.
 func TestFailedClientIsIdle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
