@@ -3,16 +3,19 @@ package partition
 import (
 	"math"
 	"sort"
+	"unsafe"
 
 	"dyno/engine/ids"
 )
 
-// hotBatch is the in-memory index entry of one applied record batch. It takes 24 bytes.
+// hotBatch is the in-memory index entry of one applied record batch. It takes 16 bytes.
 type hotBatch struct {
 	offset uint32 // base offset, relative to hotChunk.offset
-	index  uint32 // log index, relative to hotChunk.index
 	end    uint32 // cumulative size of the chunk's batches, including this one
-	maxMS  int64  // largest timestamp of the batch
+	index  uint16 // log index, relative to hotChunk.index
+	// These fields hold the lower 48 bits of the batch's largest timestamp; see hotChunk.batchMS.
+	middleMS uint16
+	lowMS    uint32
 }
 
 const chunkBatches = 512
@@ -24,6 +27,44 @@ type hotChunk struct {
 	before  int64 // total size of all batches added to the index before this chunk
 	maxMS   int64
 	batches []hotBatch
+	// highMS holds the upper 16 bits of the timestamps. It ends after the last batch that needs them, so it is empty
+	// unless a timestamp is more than 4,000 years from 1970.
+	highMS []uint16
+}
+
+const highShift = 48
+
+// signExtend returns the number that the lower 48 bits of ms represent.
+func signExtend(ms int64) int64 { return ms << (64 - highShift) >> (64 - highShift) }
+
+// push appends a batch whose largest timestamp is given.
+func (c *hotChunk) push(b hotBatch, maxMS int64) {
+	b.middleMS, b.lowMS = uint16(maxMS>>32), uint32(maxMS)
+	if high := uint16((maxMS - signExtend(maxMS)) >> highShift); high != 0 {
+		c.highMS = append(c.highMS, make([]uint16, len(c.batches)-len(c.highMS))...)
+		c.highMS = append(c.highMS, high)
+	}
+	c.maxMS = max(c.maxMS, maxMS)
+	c.batches = append(c.batches, b)
+}
+
+// batchMS returns the largest timestamp of the batch at position k.
+func (c *hotChunk) batchMS(k int) int64 {
+	ms := signExtend(int64(c.batches[k].middleMS)<<32 | int64(c.batches[k].lowMS))
+	if k < len(c.highMS) {
+		ms += int64(c.highMS[k]) << highShift
+	}
+	return ms
+}
+
+// firstMS returns the first timestamp that is known, or math.MinInt64.
+func (c *hotChunk) firstMS() int64 {
+	for k := range c.batches {
+		if ms := c.batchMS(k); ms > math.MinInt64 {
+			return ms
+		}
+	}
+	return math.MinInt64
 }
 
 // hotIndex indexes, by offset, the applied batches that are not in the cold tier. It stores the base offset, log index,
@@ -40,17 +81,29 @@ type hotIndex struct {
 func (x *hotIndex) add(index ids.LogIndex, base, end ids.Offset, bytes int, maxMS int64) {
 	c := x.tail()
 	if c == nil || !c.fits(index, base, x.bytes+int64(bytes)) {
+		busy := c != nil && len(c.batches) == chunkBatches
 		c = &hotChunk{offset: base, index: index, before: x.bytes, maxMS: math.MinInt64}
-		if len(x.chunks) > 0 { // a busy partition will fill the chunk, so preallocate it
+		if busy { // a busy partition will fill the chunk, so preallocate it
 			c.batches = make([]hotBatch, 0, chunkBatches)
 		}
 		x.chunks = append(x.chunks, c)
 	}
 	x.bytes += int64(bytes)
 	x.end = end
-	c.maxMS = max(c.maxMS, maxMS)
-	c.batches = append(c.batches, hotBatch{
-		offset: uint32(base - c.offset), index: uint32(index - c.index), end: uint32(x.bytes - c.before), maxMS: maxMS})
+	c.push(hotBatch{offset: uint32(base - c.offset), index: uint16(index - c.index), end: uint32(x.bytes - c.before)},
+		maxMS)
+}
+
+// HotIndexBytes returns the memory of the index of the batches that are not in the cold tier. It is safe for concurrent
+// use.
+func (p *Partition) HotIndexBytes() int64 {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	bytes := cap(p.index.chunks) * int(unsafe.Sizeof(&hotChunk{}))
+	for _, c := range p.index.chunks {
+		bytes += int(unsafe.Sizeof(*c)) + cap(c.batches)*int(unsafe.Sizeof(hotBatch{})) + cap(c.highMS)*2
+	}
+	return int64(bytes)
 }
 
 func (x *hotIndex) tail() *hotChunk {
@@ -60,10 +113,10 @@ func (x *hotIndex) tail() *hotChunk {
 	return x.chunks[len(x.chunks)-1]
 }
 
-// fits reports whether the chunk has a free slot, and the batch's position relative to the chunk fits into 32 bits.
+// fits reports whether the chunk has a free slot, and a hotBatch can hold the batch's position relative to the chunk.
 func (c *hotChunk) fits(index ids.LogIndex, base ids.Offset, bytes int64) bool {
 	return len(c.batches) < chunkBatches && base-c.offset <= math.MaxUint32 &&
-		index-c.index <= math.MaxUint32 && bytes-c.before <= math.MaxUint32
+		index-c.index <= math.MaxUint16 && bytes-c.before <= math.MaxUint32
 }
 
 // hotPos locates a batch in the in-memory index, by chunk number and position within that chunk.
@@ -149,7 +202,7 @@ func (x *hotIndex) byTime(at hotPos, ms int64) (hotPos, bool) {
 			continue
 		}
 		for ; at.batch < len(c.batches); at.batch++ {
-			if c.batches[at.batch].maxMS >= ms {
+			if c.batchMS(at.batch) >= ms {
 				return at, true
 			}
 		}
@@ -166,8 +219,8 @@ func (x *hotIndex) largest(at hotPos) int64 {
 			best = max(best, c.maxMS)
 			continue
 		}
-		for _, b := range c.batches[at.batch:] {
-			best = max(best, b.maxMS)
+		for k := at.batch; k < len(c.batches); k++ {
+			best = max(best, c.batchMS(k))
 		}
 	}
 	return best
@@ -201,12 +254,11 @@ func (x *hotIndex) cut(start ids.Offset) {
 // from returns a copy of the chunk without its first k batches.
 func (c *hotChunk) from(k int) *hotChunk {
 	z, before := c.batches[k], c.batches[k-1].end
+	slots := min(cap(c.batches), 2*(len(c.batches)-k)) // a partition that has become quiet keeps no large chunk
 	d := &hotChunk{offset: c.offset + ids.Offset(z.offset), index: c.index + ids.LogIndex(z.index),
-		before: c.before + int64(before), maxMS: math.MinInt64, batches: make([]hotBatch, 0, cap(c.batches))}
-	for _, b := range c.batches[k:] {
-		d.maxMS = max(d.maxMS, b.maxMS)
-		d.batches = append(d.batches,
-			hotBatch{offset: b.offset - z.offset, index: b.index - z.index, end: b.end - before, maxMS: b.maxMS})
+		before: c.before + int64(before), maxMS: math.MinInt64, batches: make([]hotBatch, 0, slots)}
+	for i, b := range c.batches[k:] {
+		d.push(hotBatch{offset: b.offset - z.offset, index: b.index - z.index, end: b.end - before}, c.batchMS(k+i))
 	}
 	return d
 }

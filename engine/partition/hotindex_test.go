@@ -37,7 +37,8 @@ func TestHotIndex(t *testing.T) {
 			"huge": func(rt *rapid.T) {
 				index += ids.LogIndex(rapid.Uint64Range(1, 1<<34).Draw(rt, "index"))
 				w.add(&x, index, ids.Offset(rapid.Int64Range(1, math.MaxInt32).Draw(rt, "records")),
-					rapid.Int64Range(61, math.MaxInt32).Draw(rt, "bytes"), rapid.Int64Range(-1, 2000).Draw(rt, "ms"))
+					rapid.Int64Range(61, math.MaxInt32).Draw(rt, "bytes"),
+					rapid.OneOf(rapid.Int64Range(-1, 2000), rapid.Int64()).Draw(rt, "ms"))
 			},
 			"drop": func(rt *rapid.T) {
 				if len(w.batches) == 0 {
@@ -83,7 +84,8 @@ func (w *plainIndex) check(rt *rapid.T, x *hotIndex) {
 	i := rapid.IntRange(0, len(w.batches)-1).Draw(rt, "i")
 	b := w.batches[i]
 	at := x.find(b.base + (b.end-b.base-1)/2)
-	if x.offset(at) != b.base || x.index(at) != b.index || x.size(at) != b.bytes {
+	if x.offset(at) != b.base || x.index(at) != b.index || x.size(at) != b.bytes ||
+		x.chunks[at.chunk].batchMS(at.batch) != b.ms {
 		rt.Fatalf("offset %d found at %d, index %d, %d bytes; want %+v",
 			b.base, x.offset(at), x.index(at), x.size(at), b)
 	}

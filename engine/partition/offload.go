@@ -30,9 +30,9 @@ func (x *hotIndex) between(first, last ids.LogIndex) iter.Seq[HotBatch] {
 	return func(yield func(HotBatch) bool) {
 		from := sort.Search(len(x.chunks), func(i int) bool { return x.chunks[i].index > first })
 		for i := max(from-1, 0); i < len(x.chunks) && x.chunks[i].index <= last; i++ {
-			for k, b := range x.chunks[i].batches {
+			for k := range x.chunks[i].batches {
 				at := hotPos{i, k}
-				out := HotBatch{x.index(at), x.offset(at), x.after(at), x.size(at), b.maxMS}
+				out := HotBatch{x.index(at), x.offset(at), x.after(at), x.size(at), x.chunks[i].batchMS(k)}
 				if out.Base == out.End {
 					out.MaxTimestampMS = noTime // as in the header of a carrier
 				}

@@ -1,7 +1,6 @@
 package partition
 
 import (
-	"math"
 	"slices"
 
 	"dyno/engine/ids"
@@ -81,8 +80,7 @@ func (p *Partition) hotFiles() []LogFile {
 			end = p.index.chunks[i+1].offset
 		}
 		// A chunk may begin with carriers, which have no time.
-		k := max(0, slices.IndexFunc(c.batches, func(b hotBatch) bool { return b.maxMS > math.MinInt64 }))
-		if first := c.batches[k].maxMS; most <= 0 || first <= 0 || c.maxMS-first <= most {
+		if first := c.firstMS(); most <= 0 || first <= 0 || c.maxMS-first <= most {
 			cut.add(LogFile{c.offset, end, c.maxMS, int64(c.batches[len(c.batches)-1].end)}, first)
 			continue
 		}
@@ -92,7 +90,8 @@ func (p *Partition) hotFiles() []LogFile {
 			if j+1 < len(c.batches) {
 				next = c.offset + ids.Offset(c.batches[j+1].offset)
 			}
-			cut.add(LogFile{c.offset + ids.Offset(b.offset), next, b.maxMS, int64(b.end) - before}, b.maxMS)
+			ms := c.batchMS(j)
+			cut.add(LogFile{c.offset + ids.Offset(b.offset), next, ms, int64(b.end) - before}, ms)
 			before = int64(b.end)
 		}
 	}
