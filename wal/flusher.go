@@ -384,6 +384,7 @@ func (w *flusher) publish() {
 		l.mu.Unlock()
 		part = part[n:]
 	}
+	l.countLive()
 	if gone {
 		for i := range w.records {
 			w.dropIfRemoved(w.records[i].st)

@@ -31,6 +31,8 @@ type Log struct {
 	segmentRoom atomic.Int64  // unused bytes of the current segment; see Room
 	largeFrames atomic.Bool   // see flusher.noteFrame
 	durable     atomic.Uint64 // see Durable
+	liveEntries atomic.Int64  // see Live
+	liveRuns    atomic.Int64  // see Live
 	endsAtOpen  []point       // the end of each segment that Open has recovered, oldest first; immutable after Open
 
 	failed   chan struct{}         // closed when the log fails
@@ -101,6 +103,7 @@ func openLog(opts Options, salvage bool) (*Log, error) {
 	if err := l.open(w, salvage); err != nil {
 		return nil, errors.Join(fmt.Errorf("wal: cannot open %s: %w", opts.Dir, err), l.closeFiles())
 	}
+	l.countLive()
 	if opts.ReadOnly {
 		close(l.flusherDone)
 		close(l.pool.done)
