@@ -3,7 +3,7 @@
 // The division happens once, when the node starts. The state that clients create gets fixed shares, because a node
 // refuses clients at these budgets. The buffers, at whose budgets clients only wait, divide the rest. No budget depends
 // on the number of peers: the queues to all peers share one QueuePool, however many nodes join later. Most nodes
-// have little state, so the cache of the newest entries and sorting borrow from the state's shares.
+// have little state, so the cache of the newest entries, the WAL's indexes and sorting borrow from the state's shares.
 //
 // An empty buffer accepts one item of any size, so the budgets do not limit the size of a record. docs/node.md lists
 // the budgets, and the memory that has no budget.
@@ -23,8 +23,10 @@ const (
 	// progress, a part of which the peer may have acknowledged, and one message may exceed each window.
 	queueSlack = 2 << 20
 	// sortsMax is how many segments are sorted at a time: one in idle time, and one to free space.
-	sortsMax  = 2
-	unbounded = math.MaxInt64
+	sortsMax = 2
+	// walIndexMax limits the entries in the WAL on any machine, because a start replays each of them.
+	walIndexMax = 128 << 20
+	unbounded   = math.MaxInt64
 )
 
 // Node describes a node whose memory is to be divided.
@@ -56,6 +58,7 @@ type Budgets struct {
 	SegmentCopy   int64 // the offloader's copy of a segment
 	Sort          int64 // for each of sortsMax sorts; see SortBytes
 	Keys          int64 // the keys of log compaction
+	WALIndex      int64 // the indexes of the entries in the WAL; see WALIndexBytes
 
 	// Limits within the budgets above.
 	Request, ConnectionRequests, Acks0Requests, Fetch, PeerQueue int64
@@ -73,6 +76,8 @@ type Budgets struct {
 
 	// Excess is by how much the budgets exceed the limit. Only the operator's sizes can make it positive.
 	Excess int64
+
+	segmentBytes int64 // a sort needs no larger buffer
 }
 
 // Divide returns the budgets with the largest buffers that fit into the limit.
@@ -102,6 +107,7 @@ func (n Node) fixedBudgets() Budgets {
 		Fetch: share(64, 55<<20), TailMax: cmp.Or(n.TailBytes, share(8, 128<<20)),
 		Connections: int(share(256<<10, 10_000)), Decoders: int(share(512<<20, math.MaxInt32)),
 		Slab: int(max(16<<10, share(8<<10, 256<<10))), Inflated: share(16, unbounded),
+		segmentBytes: n.SegmentBytes,
 	}
 	b.Proposals = share(8*int64(b.Workers), 64<<20)
 	if n.Limit < unbounded {
@@ -117,6 +123,7 @@ func (n Node) sizeBuffers(b *Budgets, percent int64) {
 	// The largest request must get its turn beside a connection that has all its requests in flight.
 	b.Requests = max(share(8, 1<<30), min(1<<30, b.Request+max(b.ConnectionRequests, b.Request/2*percent/100)))
 	b.Acks0Requests, b.Sort = share(32, 16<<20), max(1<<20, share(64, 8<<20))
+	b.WALIndex = share(8, 16<<20)
 	// The Fetch responses shrink last, because the node disconnects slow consumers when this budget is used up.
 	b.Fetches = n.shares(min(2*percent, 100))(8, 1<<30)
 	b.Mailbox, b.ReadAhead = share(8*workers, 64<<20), share(32*workers, 32<<20)
@@ -139,14 +146,25 @@ func (n Node) shares(percent int64) func(divisor, most int64) int64 {
 // TailPercent returns the percentage of TailMax that the cache may use beside the given bytes of state. The cache
 // borrows at most a quarter of the state's unused memory.
 func (b *Budgets) TailPercent(stateBytes int64) int64 {
-	loan := min(max(b.stateMax()-stateBytes, 0)/4, b.TailMax-b.Tail)
-	return int64(float64(b.Tail+loan) / float64(b.TailMax) * 100)
+	return int64(float64(b.Tail+b.tailLoan(stateBytes)) / float64(b.TailMax) * 100)
+}
+
+func (b *Budgets) tailLoan(stateBytes int64) int64 {
+	return min(max(b.stateMax()-stateBytes, 0)/4, b.TailMax-b.Tail)
 }
 
 // SortBytes returns the size of a sort's buffer beside the given bytes of state. A sort borrows at most a third of the
 // state's unused memory. It reads its segment several times if the buffer is smaller than the segment.
 func (b *Budgets) SortBytes(stateBytes int64) int64 {
 	return b.Sort + max(b.stateMax()-stateBytes, 0)/(sortsMax+1)
+}
+
+// WALIndexBytes returns the memory for the indexes of the WAL's entries beside the given bytes of state. The indexes
+// borrow the part of the state's unused memory that the cache and the sorts leave.
+func (b *Budgets) WALIndexBytes(stateBytes int64) int64 {
+	sortLoan := min(b.SortBytes(stateBytes), b.segmentBytes) - min(b.Sort, b.segmentBytes)
+	left := b.stateMax() - stateBytes - b.tailLoan(stateBytes)*5/4 - sortsMax*sortLoan
+	return min(b.WALIndex+max(left, 0), walIndexMax)
 }
 
 // stateMax returns the memory that the state of clients can take.
@@ -161,6 +179,6 @@ func (b *Budgets) stateMax() int64 {
 func (n Node) sum(b *Budgets) int64 {
 	// The heads of evicted entries come on top of the cache, and the fetch sessions on top of the responses.
 	return b.stateMax() + b.Tail*5/4 + b.Requests + b.Fetches*9/8 + int64(b.Workers)*(b.Mailbox+b.ReadAhead) +
-		b.PeerQueues + min(b.Frame, n.SegmentBytes) + min(b.SegmentCopy, n.SegmentBytes) + b.Keys +
+		b.PeerQueues + min(b.Frame, n.SegmentBytes) + min(b.SegmentCopy, n.SegmentBytes) + b.Keys + b.WALIndex +
 		sortsMax*min(b.Sort, n.SegmentBytes)
 }

@@ -33,7 +33,8 @@ func stallPeers(b *Budgets, peers int) (bytes int64) {
 func worstCase(n Node, b *Budgets) int64 {
 	return b.Metadata + b.Producers/32*45 + b.Offsets/4*5 + b.Members/2*3 + b.TransactionalIDs + b.Transactions/4*5 +
 		b.Tail + b.Tail/4 + b.Requests + b.Fetches + b.Fetches/8 + int64(b.Workers)*(b.Mailbox+b.ReadAhead) +
-		min(b.Frame, n.SegmentBytes) + min(b.SegmentCopy, n.SegmentBytes) + b.Keys + 2*min(b.Sort, n.SegmentBytes)
+		min(b.Frame, n.SegmentBytes) + min(b.SegmentCopy, n.SegmentBytes) + b.Keys + 2*min(b.Sort, n.SegmentBytes) +
+		b.WALIndex
 }
 
 func TestBudgetsFitTheLimit(t *testing.T) {
@@ -74,6 +75,7 @@ func TestLoansTakeOnlyUnusedMemory(t *testing.T) {
 		}
 		unused := rapid.Int64Range(0, b.stateMax()).Draw(t, "unused")
 		own := b.Tail
+		b.WALIndex = b.WALIndexBytes(b.stateMax() - unused)
 		b.Sort = b.SortBytes(b.stateMax() - unused)
 		b.Tail = b.TailMax / 100 * b.TailPercent(b.stateMax()-unused)
 		if worstCase(n, &b)+b.PeerQueues-unused > n.Limit || b.Tail < own-b.TailMax/50 {
@@ -112,7 +114,8 @@ func TestLargeNodesHaveFullBuffers(t *testing.T) {
 		Transactions: 512 << 20, BufferPercent: 100, Tail: 128 << 20, Requests: 1 << 30, Fetches: 1 << 30, Workers: 16,
 		Mailbox: 64 << 20, ReadAhead: 32 << 20, Frame: 12 << 20, Request: 100 << 20, ConnectionRequests: 64 << 20,
 		Acks0Requests: 16 << 20, Fetch: 55 << 20, PeerQueue: 64 << 20, TailMax: 128 << 20, Connections: 10_000,
-		Decoders: math.MaxInt32, Slab: 256 << 10, Proposals: 64 << 20, Sort: 8 << 20,
+		Decoders: math.MaxInt32, Slab: 256 << 10, Proposals: 64 << 20, Sort: 8 << 20, WALIndex: 16 << 20,
+		segmentBytes: 64 << 20,
 		PeerQueues: got.PeerQueues, SegmentCopy: got.SegmentCopy, Keys: got.Keys, Inflated: got.Inflated,
 	}
 	if got != want || min(got.PeerQueues, got.SegmentCopy, got.Keys, got.Inflated) < 1<<40 {
