@@ -1,4 +1,5 @@
-// Package compat checks that dyno is still backward compatible with commits c5677a4, f48b346, b6b370f and c7d9b05.
+// Package compat checks that dyno is still backward compatible with commits c5677a4, f48b346, b6b370f, c7d9b05 and
+// 12a275a.
 //
 // Each kind of interface has a list in testdata, with one item per line. record.sh adds the items of a commit by
 // running these tests at that commit. New items are always allowed, but a missing item would break a user's program,

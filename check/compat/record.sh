@@ -14,7 +14,7 @@ git worktree add --quiet --detach "$then" "$commit"
 # generate MODULE INTO writes the programs for all importable packages of a module.
 generate() {
 	packages=$(cd "$then/$1" && go list -f '{{if and .GoFiles (ne .Name "main")}}{{.ImportPath}}{{end}}' ./...)
-	go run ./check/compat/api/generate "$then/$1" "$2" $(echo "$packages" | grep -v -e /internal/ -e /check/ -e /engine/backup)
+	go run ./check/compat/api/generate "$then/$1" "$2" $(echo "$packages" | grep -v -e /internal/ -e /check/)
 }
 generate . check/compat/api
 generate bench/peers bench/peers/internal/api

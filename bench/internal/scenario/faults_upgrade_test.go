@@ -21,7 +21,7 @@ func TestLongUpgradeDuringFaults(t *testing.T) {
 	if err := errors.Join(limitednet.Check(), limiteddisk.Cloud.Check()); err != nil {
 		t.Skip(err)
 	}
-	then, today := gittest.BuildDyno(t, "c7d9b05"), labtest.BuildDyno(t)
+	then, today := gittest.BuildDyno(t, "12a275a"), labtest.BuildDyno(t)
 	load := scenario.FaultLoad{Warmup: 2 * time.Second, WarmupCold: 2 * time.Second, Quiet: 2 * time.Second}
 	shared := labtest.FakeLab(t, labtest.FakeGood)
 	shared.Disk = limiteddisk.Cloud

@@ -73,6 +73,8 @@ var ( // cell.LoadShape
 	_ *time.Duration          = &new(cell.LoadShape).RebalanceEvery
 	_ *loadgen.ClientSettings = &new(cell.LoadShape).Client
 	_ *int                    = &new(cell.LoadShape).Inflight
+	_ *float64                = &new(cell.LoadShape).AbortShare
+	_ *float64                = &new(cell.LoadShape).Tombstones
 )
 
 var ( // cell.LoadSpec

@@ -51,6 +51,15 @@ var ( // draw.Lane
 
 var _ func(label string, low float64, high float64) draw.Axis = draw.Linear
 var _ func(label string, low float64, high float64) draw.Axis = draw.Log
+
+var ( // draw.Marker
+	_ *draw.Marker
+	_ *string  = &new(draw.Marker).Label
+	_ *float64 = &new(draw.Marker).From
+	_ *float64 = &new(draw.Marker).To
+	_ map[draw.Marker]bool
+)
+
 var _ func(name string, shapes string) draw.Key = draw.NewKey
 
 var ( // draw.Period
@@ -177,6 +186,7 @@ var ( // draw.Timeline
 	_ *[]draw.Plot                     = &new(draw.Timeline).Panels
 	_ *[]string                        = &new(draw.Timeline).Kinds
 	_ *[]draw.Lane                     = &new(draw.Timeline).Lanes
+	_ *[]draw.Marker                   = &new(draw.Timeline).Markers
 	_ *draw.Table                      = &new(draw.Timeline).Data
 	_ func(*draw.Timeline) []byte      = (*draw.Timeline).Document
 	_ func(*draw.Timeline) draw.Figure = (*draw.Timeline).Figure

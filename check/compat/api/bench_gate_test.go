@@ -103,6 +103,8 @@ var ( // gate.Finding
 	_ *bool        = &new(gate.Finding).Bounded
 	_ *bool        = &new(gate.Finding).Candidate
 	_ *bool        = &new(gate.Finding).Confirmed
+	_ *float64     = &new(gate.Finding).Total
+	_ *bool        = &new(gate.Finding).OnlyInTotal
 	_ *bool        = &new(gate.Finding).Improved
 	_ *float64     = &new(gate.Finding).ConfirmP
 	_ *float64     = &new(gate.Finding).ConfirmChange
@@ -129,6 +131,7 @@ var ( // gate.Metric
 	_ *bool    = &new(gate.Metric).Higher
 	_ *float64 = &new(gate.Metric).Effect
 	_ *float64 = &new(gate.Metric).Bound
+	_ *int     = &new(gate.Metric).Percentile
 	_ map[gate.Metric]bool
 )
 
@@ -195,6 +198,7 @@ var ( // gate.Rule
 	_ *bool                                              = &new(gate.Rule).Control
 	_ *float64                                           = &new(gate.Rule).NullChance
 	_ *float64                                           = &new(gate.Rule).RedoShare
+	_ *bool                                              = &new(gate.Rule).Totals
 	_ **gate.Sequential                                  = &new(gate.Rule).Sequential
 	_ func(gate.Rule, gate.Metric, float64, int) float64 = (gate.Rule).Detectable
 	_ func(gate.Rule) float64                            = (gate.Rule).FalsePass
@@ -228,6 +232,7 @@ var ( // gate.Sequential
 	_ *bool    = &new(gate.Sequential).Tails
 	_ *float64 = &new(gate.Sequential).LinkSeconds
 	_ *bool    = &new(gate.Sequential).Narrows
+	_ *float64 = &new(gate.Sequential).Luck
 	_ map[gate.Sequential]bool
 )
 

@@ -109,6 +109,7 @@ var ( // record.Facts
 	_ *string = &new(record.Facts).Rotational
 	_ *string = &new(record.Facts).Governor
 	_ *string = &new(record.Facts).ClockSource
+	_ *string = &new(record.Facts).Disk
 	_ map[record.Facts]bool
 	_ func(record.Facts) string = (record.Facts).Fingerprint
 )

@@ -75,6 +75,7 @@ var ( // bench.ClustersConfig
 	_ *bench.Endpoint = &new(bench.ClustersConfig).A
 	_ *bench.Endpoint = &new(bench.ClustersConfig).B
 	_ *string         = &new(bench.ClustersConfig).Switch
+	_                 = &new(bench.ClustersConfig).Images
 	_ *loadgen.Config = &new(bench.ClustersConfig).Load
 	_ *time.Duration  = &new(bench.ClustersConfig).Settle
 	_ *time.Duration  = &new(bench.ClustersConfig).Pause
@@ -105,6 +106,8 @@ var ( // bench.CompareConfig
 	_ *[]byte                = &new(bench.CompareConfig).Counters
 	_ *string                = &new(bench.CompareConfig).Caveat
 	_ *string                = &new(bench.CompareConfig).Project
+	_ *string                = &new(bench.CompareConfig).Workload
+	_ *string                = &new(bench.CompareConfig).Rate
 	_ **bench.ClustersConfig = &new(bench.CompareConfig).Clusters
 	_ *bool                  = &new(bench.CompareConfig).Long
 )
@@ -131,29 +134,31 @@ var _ *error = &bench.ErrViolation
 
 var ( // bench.Experiment
 	_ *bench.Experiment
-	_ *string                                                     = &new(bench.Experiment).Name
-	_ *string                                                     = &new(bench.Experiment).Question
-	_ *string                                                     = &new(bench.Experiment).Expectation
-	_ *[]record.Unit                                              = &new(bench.Experiment).Units
-	_ *[]bench.Cell                                               = &new(bench.Experiment).Cells
-	_                                                             = &new(bench.Experiment).Targets
-	_                                                             = &new(bench.Experiment).Columns
-	_ *int64                                                      = &new(bench.Experiment).DiskNeed
-	_ *[]string                                                   = &new(bench.Experiment).Peers
-	_ *map[string]any                                             = &new(bench.Experiment).Config
-	_ *bool                                                       = &new(bench.Experiment).Anew
-	_ *time.Duration                                              = &new(bench.Experiment).Fresh
-	_ *func(run *record.Run)                                      = &new(bench.Experiment).Derive
-	_ *func(run *record.Run) (string, []record.Factor)            = &new(bench.Experiment).Answer
-	_ *bool                                                       = &new(bench.Experiment).Long
-	_                                                             = &new(bench.Experiment).Alternatives
-	_ func(*bench.Experiment, context.Context, string) error      = (*bench.Experiment).FindPeers
-	_ func(*bench.Experiment, []string, []string) (string, error) = (*bench.Experiment).Mixed
-	_ func(*bench.Experiment) bool                                = (*bench.Experiment).NeedsDyno
-	_                                                             = (*bench.Experiment).Order
-	_ func(*bench.Experiment, []string) error                     = (*bench.Experiment).Restrict
-	_ func(*bench.Experiment) (record.Commit, bool)               = (*bench.Experiment).ReusedSource
-	_ func(*bench.Experiment, bench.ExperimentConfig) error       = (*bench.Experiment).Select
+	_ *string                                                                             = &new(bench.Experiment).Name
+	_ *string                                                                             = &new(bench.Experiment).Question
+	_ *string                                                                             = &new(bench.Experiment).Expectation
+	_ *[]record.Unit                                                                      = &new(bench.Experiment).Units
+	_ *[]bench.Cell                                                                       = &new(bench.Experiment).Cells
+	_                                                                                     = &new(bench.Experiment).Targets
+	_                                                                                     = &new(bench.Experiment).Columns
+	_ *int64                                                                              = &new(bench.Experiment).DiskNeed
+	_ *[]string                                                                           = &new(bench.Experiment).Peers
+	_ *map[string]any                                                                     = &new(bench.Experiment).Config
+	_ *bool                                                                               = &new(bench.Experiment).Anew
+	_ *time.Duration                                                                      = &new(bench.Experiment).Fresh
+	_ *func(run *record.Run)                                                              = &new(bench.Experiment).Derive
+	_ *func(run *record.Run) (string, []record.Factor)                                    = &new(bench.Experiment).Answer
+	_ *bool                                                                               = &new(bench.Experiment).Long
+	_                                                                                     = &new(bench.Experiment).Alternatives
+	_ *[]string                                                                           = &new(bench.Experiment).LeftOut
+	_ func(*bench.Experiment, context.Context, string) error                              = (*bench.Experiment).FindPeers
+	_ func(*bench.Experiment, bench.ExperimentConfig, error, func(bench.Cell) bool) error = (*bench.Experiment).LeaveOut
+	_ func(*bench.Experiment, []string, []string) (string, error)                         = (*bench.Experiment).Mixed
+	_ func(*bench.Experiment) bool                                                        = (*bench.Experiment).NeedsDyno
+	_                                                                                     = (*bench.Experiment).Order
+	_ func(*bench.Experiment, []string) error                                             = (*bench.Experiment).Restrict
+	_ func(*bench.Experiment) (record.Commit, bool)                                       = (*bench.Experiment).ReusedSource
+	_ func(*bench.Experiment, bench.ExperimentConfig) error                               = (*bench.Experiment).Select
 )
 
 var ( // bench.ExperimentConfig
@@ -246,7 +251,10 @@ var ( // bench.LoadOutcome
 	_ *string                                   = &new(bench.LoadOutcome).Problem
 	_ *bool                                     = &new(bench.LoadOutcome).Interrupted
 	_                                           = &new(bench.LoadOutcome).Limits
+	_ *[]string                                 = &new(bench.LoadOutcome).Shortfalls
+	_ *bool                                     = &new(bench.LoadOutcome).Rejected
 	_ func(*bench.LoadOutcome) string           = (*bench.LoadOutcome).Missed
+	_                                           = (*bench.LoadOutcome).Verdict
 	_ func(*bench.LoadOutcome, io.Writer) error = (*bench.LoadOutcome).WriteLimits
 )
 
@@ -259,6 +267,7 @@ var ( // bench.MaxrateConfig
 	_ *[]string                                                                              = &new(bench.MaxrateConfig).Dyno
 	_ *string                                                                                = &new(bench.MaxrateConfig).Topic
 	_ *bool                                                                                  = &new(bench.MaxrateConfig).Create
+	_ *bool                                                                                  = &new(bench.MaxrateConfig).Delete
 	_ *int                                                                                   = &new(bench.MaxrateConfig).Partitions
 	_ *int                                                                                   = &new(bench.MaxrateConfig).RF
 	_ *string                                                                                = &new(bench.MaxrateConfig).Acks
@@ -270,6 +279,7 @@ var ( // bench.MaxrateConfig
 	_ *time.Duration                                                                         = &new(bench.MaxrateConfig).Trial
 	_ *time.Duration                                                                         = &new(bench.MaxrateConfig).Confirm
 	_ *bool                                                                                  = &new(bench.MaxrateConfig).JSON
+	_ func(*bench.MaxrateConfig, string) (float64, error)                                    = (*bench.MaxrateConfig).ParseRate
 	_ func(*bench.MaxrateConfig, string, func(flag string) bool) (notes []string, err error) = (*bench.MaxrateConfig).ReadWorkload
 )
 
@@ -305,10 +315,15 @@ var ( // bench.Options
 	_ *io.Writer                               = &new(bench.Options).Err
 	_ *bool                                    = &new(bench.Options).Terminal
 	_ *bool                                    = &new(bench.Options).PlainProgress
+	_                                          = &new(bench.Options).Disk
+	_ *bool                                    = &new(bench.Options).Queue
+	_                                          = &new(bench.Options).Agents
+	_ *bool                                    = &new(bench.Options).CheckOnly
 	_ *record.Commit                           = &new(bench.Options).Source
 	_ *string                                  = &new(bench.Options).Lock
 	_                                          = &new(bench.Options).Quiet
 	_ *func(dir string) (record.Probes, error) = &new(bench.Options).Probe
+	_ func(*bench.Options) error               = (*bench.Options).CheckDisk
 	_ func(*bench.Options)                     = (*bench.Options).SetDefaults
 )
 
@@ -329,6 +344,7 @@ var _ func(ctx context.Context, opt bench.Options, cfg bench.MaxrateConfig) (_ *
 var _ func(ctx context.Context, opt bench.Options, cfg bench.SuiteConfig) (_ *record.Run, err error) = bench.RunSuite
 var _ func(ctx context.Context, opt bench.Options, cfg bench.CompareConfig, root string, count int) error = bench.RunTrials
 var _ func(ctx context.Context, out io.Writer) error = bench.ServeChild
+var _ func(ctx context.Context) error = bench.ServeProbe
 
 var ( // bench.SuiteConfig
 	_ *bench.SuiteConfig

@@ -12,6 +12,14 @@ import (
 	json "encoding/json"
 )
 
+var ( // admin.Sizes
+	_ *admin.Sizes
+	_ *[]admin.TopicSizes    = &new(admin.Sizes).Topics
+	_ *int64                 = &new(admin.Sizes).Free
+	_ *int64                 = &new(admin.Sizes).ProducerPercent
+	_ *map[ids.TopicID]int64 = &new(admin.Sizes).TopicProducerPercents
+)
+
 var ( // admin.State
 	_ *admin.State
 	_ = (*string)((*admin.State)(nil))

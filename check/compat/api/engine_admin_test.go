@@ -57,6 +57,7 @@ var ( // admin.ClientConfig
 	_ *admin.ClientConfig
 	_ *func(ids.NodeID) (addr string, ok bool)                  = &new(admin.ClientConfig).Addr
 	_ *func(ctx context.Context, addr string) (net.Conn, error) = &new(admin.ClientConfig).Dial
+	_ *func(ids.NodeID) ids.NodeID                              = &new(admin.ClientConfig).Via
 )
 
 var ( // admin.Compacting
@@ -121,6 +122,17 @@ var ( // admin.Disk
 	_ *int64 = &new(admin.Disk).SizeBytes
 	_ *bool  = &new(admin.Disk).Full
 	_ map[admin.Disk]bool
+)
+
+var ( // admin.DiskUse
+	_ *admin.DiskUse
+	_ *int64                        = &new(admin.DiskUse).LimitBytesPerSecond
+	_ *map[string]int64             = &new(admin.DiskUse).BytesPerSecond
+	_ *int64                        = &new(admin.DiskUse).OpsPerSecond
+	_ *int64                        = &new(admin.DiskUse).UnsortedBytes
+	_ *int                          = &new(admin.DiskUse).SaturatedPercent
+	_ *bool                         = &new(admin.DiskUse).Bottleneck
+	_ func(*admin.DiskUse) []string = (*admin.DiskUse).Busiest
 )
 
 var ( // admin.Elect
@@ -228,6 +240,7 @@ var ( // admin.Led
 	_ *ids.Offset       = &new(admin.Led).OldEnd
 	_ *int64            = &new(admin.Led).Trailing
 	_ *admin.Blocker    = &new(admin.Led).Blocker
+	_ *string           = &new(admin.Led).Refusal
 	_ *string           = &new(admin.Led).CompactionError
 	_ *admin.Compacting = &new(admin.Led).Compacting
 	_ map[admin.Led]bool
@@ -407,6 +420,7 @@ var ( // admin.Report
 	_ *ids.NodeID          = &new(admin.Report).Node
 	_ *string              = &new(admin.Report).NotServing
 	_ *ids.NodeID          = &new(admin.Report).Controller
+	_ *bool                = &new(admin.Report).Outdated
 	_ *admin.Disk          = &new(admin.Report).Disk
 	_ *int                 = &new(admin.Report).OldLogs
 	_ *string              = &new(admin.Report).LogLoss
@@ -422,6 +436,7 @@ var ( // admin.Report
 	_ *int                 = &new(admin.Report).Groups
 	_ *map[string]string   = &new(admin.Report).Settings
 	_ *int64               = &new(admin.Report).BatchBytesMax
+	_ **admin.DiskUse      = &new(admin.Report).DiskUse
 )
 
 var ( // admin.Reporter
@@ -431,13 +446,6 @@ var ( // admin.Reporter
 	}(nil)
 	_ map[admin.Reporter]bool
 	_ func(admin.Reporter, context.Context) (admin.Report, error) = (admin.Reporter).Report
-)
-
-var ( // admin.Sizes
-	_ *admin.Sizes
-	_ *[]admin.TopicSizes = &new(admin.Sizes).Topics
-	_ *int64              = &new(admin.Sizes).Free
-	_ *int64              = &new(admin.Sizes).ProducerPercent
 )
 
 func init() {

@@ -90,11 +90,13 @@ var ( // enginetest.Cold
 	_ func(enginetest.Cold, ids.LogIndex) ([]byte, error)                                                                = (enginetest.Cold).ReadEntry
 	_ func(enginetest.Cold, ids.Offset, int, bool) ([][]byte, error)                                                     = (enginetest.Cold).ReadOffset
 	_ func(enginetest.Cold, ids.Offset, int, bool, func(int) []byte) (out [][]byte, err error)                           = (enginetest.Cold).ReadOffsetInto
+	_ func(enginetest.Cold, ids.Offset, ids.Offset, int, bool, func(int) []byte) (out [][]byte, err error)               = (enginetest.Cold).ReadOffsetRange
 	_ func(enginetest.Cold, []store.Ref) error                                                                           = (enginetest.Cold).Refer
 	_ func(enginetest.Cold) error                                                                                        = (enginetest.Cold).Remove
 	_ func(enginetest.Cold, []store.Entry) error                                                                         = (enginetest.Cold).Repair
 	_ func(enginetest.Cold) error                                                                                        = (enginetest.Cold).Replace
 	_ func(enginetest.Cold) (first error)                                                                                = (enginetest.Cold).Repunch
+	_ func(enginetest.Cold, ids.LogIndex, ids.LogIndex, int64, map[uint64]bool) (store.Verified, error)                  = (enginetest.Cold).Scrub
 	_ func(enginetest.Cold, []byte) error                                                                                = (enginetest.Cold).Seal
 	_ func(enginetest.Cold, int64, int64)                                                                                = (enginetest.Cold).SetFileLimits
 	_ func(enginetest.Cold) store.Boundary                                                                               = (enginetest.Cold).Staged
@@ -104,7 +106,7 @@ var ( // enginetest.Cold
 	_ func(enginetest.Cold, store.Boundary, []byte) error                                                                = (enginetest.Cold).TruncateAll
 	_ func(enginetest.Cold, ids.Offset) (freed int64, err error)                                                         = (enginetest.Cold).TruncateBefore
 	_ func(enginetest.Cold, ids.Offset, ids.LogIndex, func() []byte) (freed int64, err error)                            = (enginetest.Cold).TruncateObsolete
-	_ func(enginetest.Cold, ids.LogIndex, ids.LogIndex, int64) (v store.Verified, err error)                             = (enginetest.Cold).Verify
+	_ func(enginetest.Cold, ids.LogIndex, ids.LogIndex, int64) (store.Verified, error)                                   = (enginetest.Cold).Verify
 )
 
 var ( // enginetest.Config
@@ -208,7 +210,9 @@ var ( // enginetest.HeldLog
 	_ func(*enginetest.HeldLog, *wal.Append) error                                                                   = (*enginetest.HeldLog).Submit
 	_ func(enginetest.HeldLog) error                                                                                 = (enginetest.HeldLog).SyncNames
 	_ func(enginetest.HeldLog, uint64, uint64) (uint64, error)                                                       = (enginetest.HeldLog).Term
-	_ func(enginetest.HeldLog, uint64, uint64, uint64, int64) (v wal.Verified, err error)                            = (enginetest.HeldLog).Verify
+	_ func(enginetest.HeldLog, uint64, uint64, uint64, int64) (wal.Verified, error)                                  = (enginetest.HeldLog).Verify
+	_                                                                                                                = (enginetest.HeldLog).View
+	_ func(enginetest.HeldLog) (syncs int64, payloadBytes int64, took time.Duration)                                 = (enginetest.HeldLog).Work
 )
 
 var ( // enginetest.Host

@@ -320,11 +320,12 @@ var _ func(cfg kafka.Config) (*kafka.Server, error) = kafka.Serve
 
 var ( // kafka.Server
 	_ *kafka.Server
-	_ func(*kafka.Server) net.Addr    = (*kafka.Server).Addr
-	_ func(*kafka.Server) error       = (*kafka.Server).Close
-	_ func(*kafka.Server, int64)      = (*kafka.Server).ScaleBuffers
-	_ func(*kafka.Server) kafka.Stats = (*kafka.Server).Snapshot
-	_                                 = (*kafka.Server).Stages
+	_ func(*kafka.Server) net.Addr              = (*kafka.Server).Addr
+	_ func(*kafka.Server) error                 = (*kafka.Server).Close
+	_ func(*kafka.Server, int64)                = (*kafka.Server).ScaleBuffers
+	_ func(*kafka.Server) kafka.Stats           = (*kafka.Server).Snapshot
+	_                                           = (*kafka.Server).Stages
+	_ func(*kafka.Server) (in int64, out int64) = (*kafka.Server).Traffic
 )
 
 var ( // kafka.Stats
@@ -344,6 +345,7 @@ var ( // kafka.Stats
 	_ *int64            = &new(kafka.Stats).BytesInFlight
 	_ *int64            = &new(kafka.Stats).ConnectionLimitWaits
 	_ *int64            = &new(kafka.Stats).BrokerBytesLimitWaits
+	_ *int64            = &new(kafka.Stats).PartitionBytesWaits
 	_ *int64            = &new(kafka.Stats).Acks0BytesInFlight
 	_ *int64            = &new(kafka.Stats).Acks0BytesLimitWaits
 	_ *int64            = &new(kafka.Stats).PartialBytesInFlight

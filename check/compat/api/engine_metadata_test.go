@@ -104,6 +104,7 @@ var ( // metadata.Cluster
 	_ *[]metadata.Replica = &new(metadata.Cluster).Leaving
 	_ *[]ids.NodeID       = &new(metadata.Cluster).Voters
 	_ *ids.ReplicaID      = &new(metadata.Cluster).Since
+	_ *string             = &new(metadata.Cluster).Identity
 )
 
 var ( // metadata.ClusterCreated
@@ -442,12 +443,14 @@ func init() {
 		{"dyno/engine/metadata/LevelBudgets", metadata.LevelBudgets, 9},
 		{"dyno/engine/metadata/LevelFirst", metadata.LevelFirst, 1},
 		{"dyno/engine/metadata/LevelGroups", metadata.LevelGroups, 2},
+		{"dyno/engine/metadata/LevelIdentity", metadata.LevelIdentity, 12},
 		{"dyno/engine/metadata/LevelMixed", metadata.LevelMixed, 6},
-		{"dyno/engine/metadata/LevelNewest", metadata.LevelNewest, 10},
+		{"dyno/engine/metadata/LevelNewest", metadata.LevelNewest, 12},
 		{"dyno/engine/metadata/LevelNodes", metadata.LevelNodes, 3},
 		{"dyno/engine/metadata/LevelRaised", metadata.LevelRaised, metadata.ChangeKind(12)},
 		{"dyno/engine/metadata/LevelShared", metadata.LevelShared, 5},
 		{"dyno/engine/metadata/LevelSites", metadata.LevelSites, 4},
+		{"dyno/engine/metadata/LevelSorted", metadata.LevelSorted, 11},
 		{"dyno/engine/metadata/LevelSteps", metadata.LevelSteps, 10},
 		{"dyno/engine/metadata/LevelTransactions", metadata.LevelTransactions, 8},
 		{"dyno/engine/metadata/ListenersMax", metadata.ListenersMax, 16},

@@ -68,7 +68,9 @@ var ( // multiraft.Config
 	_ *replica.Config                            = &new(multiraft.Config).Replica
 	_ *int64                                     = &new(multiraft.Config).TailBytes
 	_ *int64                                     = &new(multiraft.Config).MailboxBytesMax
+	_ *int64                                     = &new(multiraft.Config).ProposalBytesMax
 	_ *int64                                     = &new(multiraft.Config).DrainBytesMax
+	_ *int64                                     = &new(multiraft.Config).QueueBytesMax
 	_ *func() int64                              = &new(multiraft.Config).SpareBytes
 	_ *func() int64                              = &new(multiraft.Config).HeldBytes
 	_ *int64                                     = &new(multiraft.Config).ReadAheadBytesMax
@@ -76,6 +78,7 @@ var ( // multiraft.Config
 	_ *int                                       = &new(multiraft.Config).EntryBytesMax
 	_ *func(bytes int) bool                      = &new(multiraft.Config).AdmitOversize
 	_ *int64                                     = &new(multiraft.Config).CatchUpBytesPerSecond
+	_                                            = &new(multiraft.Config).Scheduler
 	_ *func() time.Duration                      = &new(multiraft.Config).Clock
 	_ *func() int64                              = &new(multiraft.Config).NowMS
 )
@@ -112,6 +115,7 @@ var ( // multiraft.Group
 	_ func(*multiraft.Group)                                                                                     = (*multiraft.Group).Campaign
 	_ func(*multiraft.Group, multiraft.Change) error                                                             = (*multiraft.Group).ChangeMembers
 	_ func(*multiraft.Group, ids.LogIndex) error                                                                 = (*multiraft.Group).Compact
+	_ func(*multiraft.Group, ids.ReplicaID) (has bool)                                                           = (*multiraft.Group).HasBacklog
 	_ func(*multiraft.Group) ids.GroupID                                                                         = (*multiraft.Group).ID
 	_ func(*multiraft.Group, context.Context) (multiraft.Lead, error)                                            = (*multiraft.Group).Lead
 	_ func(*multiraft.Group) *replica.Members                                                                    = (*multiraft.Group).Members
@@ -311,6 +315,7 @@ var ( // multiraft.Stats
 	_ *uint64 = &new(multiraft.Stats).ReadsFull
 	_ *uint64 = &new(multiraft.Stats).Lost
 	_ *uint64 = &new(multiraft.Stats).NoRoom
+	_ *uint64 = &new(multiraft.Stats).Unpaced
 	_ *uint64 = &new(multiraft.Stats).Strays
 	_ map[multiraft.Stats]bool
 )

@@ -130,6 +130,7 @@ var ( // partition.Config
 	_ **atomic.Uint64            = &new(partition.Config).ParkedFull
 	_ *int                       = &new(partition.Config).AbortedPerList
 	_ **partition.ProducerBudget = &new(partition.Config).Budget
+	_ *ids.TopicID               = &new(partition.Config).Topic
 	_ *bool                      = &new(partition.Config).AdmitAll
 )
 
@@ -338,6 +339,7 @@ var ( // partition.ProducerBudget
 	_ *partition.ProducerBudget
 	_ map[partition.ProducerBudget]bool
 	_ func(*partition.ProducerBudget) partition.ProducerStats = (*partition.ProducerBudget).Stats
+	_ func(*partition.ProducerBudget) map[ids.TopicID]int64   = (*partition.ProducerBudget).TopicPercents
 )
 
 var ( // partition.ProducerState

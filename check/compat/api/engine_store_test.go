@@ -37,6 +37,8 @@ var ( // store.CacheStats
 	_ map[store.CacheStats]bool
 )
 
+var _ func(logs []*store.Log, states [][]byte) []error = store.CheckpointTogether
+
 var ( // store.CorruptError
 	_ *store.CorruptError
 	_ *string       = &new(store.CorruptError).File
@@ -114,7 +116,7 @@ var ( // store.Log
 	_ func(*store.Log, ids.LogIndex, func(ids.LogIndex, ids.Offset, ids.Offset) bool) (c store.Coverage, err error) = (*store.Log).Covered
 	_ func(*store.Log) error                                                                                        = (*store.Log).Discard
 	_ func(*store.Log) (ids.LogIndex, ids.Offset)                                                                   = (*store.Log).End
-	_ func(*store.Log, ids.LogIndex, ids.LogIndex, int64) (out []store.Entry, err error)                            = (*store.Log).Entries
+	_ func(*store.Log, ids.LogIndex, ids.LogIndex, int64) ([]store.Entry, error)                                    = (*store.Log).Entries
 	_ func(*store.Log) []store.FileInfo                                                                             = (*store.Log).Files
 	_ func(*store.Log) ids.LogIndex                                                                                 = (*store.Log).First
 	_ func(*store.Log, *store.Outline, []byte) error                                                                = (*store.Log).Follow
@@ -127,11 +129,13 @@ var ( // store.Log
 	_ func(*store.Log, ids.LogIndex) ([]byte, error)                                                                = (*store.Log).ReadEntry
 	_ func(*store.Log, ids.Offset, int, bool) ([][]byte, error)                                                     = (*store.Log).ReadOffset
 	_ func(*store.Log, ids.Offset, int, bool, func(int) []byte) (out [][]byte, err error)                           = (*store.Log).ReadOffsetInto
+	_ func(*store.Log, ids.Offset, ids.Offset, int, bool, func(int) []byte) (out [][]byte, err error)               = (*store.Log).ReadOffsetRange
 	_ func(*store.Log, []store.Ref) error                                                                           = (*store.Log).Refer
 	_ func(*store.Log) error                                                                                        = (*store.Log).Remove
 	_ func(*store.Log, []store.Entry) error                                                                         = (*store.Log).Repair
 	_ func(*store.Log) error                                                                                        = (*store.Log).Replace
 	_ func(*store.Log) (first error)                                                                                = (*store.Log).Repunch
+	_ func(*store.Log, ids.LogIndex, ids.LogIndex, int64, map[uint64]bool) (store.Verified, error)                  = (*store.Log).Scrub
 	_ func(*store.Log, []byte) error                                                                                = (*store.Log).Seal
 	_ func(*store.Log, int64, int64)                                                                                = (*store.Log).SetFileLimits
 	_ func(*store.Log) store.Boundary                                                                               = (*store.Log).Staged
@@ -141,7 +145,7 @@ var ( // store.Log
 	_ func(*store.Log, store.Boundary, []byte) error                                                                = (*store.Log).TruncateAll
 	_ func(*store.Log, ids.Offset) (freed int64, err error)                                                         = (*store.Log).TruncateBefore
 	_ func(*store.Log, ids.Offset, ids.LogIndex, func() []byte) (freed int64, err error)                            = (*store.Log).TruncateObsolete
-	_ func(*store.Log, ids.LogIndex, ids.LogIndex, int64) (v store.Verified, err error)                             = (*store.Log).Verify
+	_ func(*store.Log, ids.LogIndex, ids.LogIndex, int64) (store.Verified, error)                                   = (*store.Log).Verify
 )
 
 var _ func(max int) *store.Cache = store.NewCache
@@ -157,6 +161,7 @@ var ( // store.Options
 	_ *ids.LogIndex  = &new(store.Options).AtLeast
 	_ **store.Cache  = &new(store.Options).Cache
 	_ **store.Shared = &new(store.Options).Shared
+	_                = &new(store.Options).Scheduler
 	_ map[store.Options]bool
 )
 
@@ -197,14 +202,27 @@ var ( // store.SalvagedCheckpoint
 	_ *[]byte          = &new(store.SalvagedCheckpoint).State
 )
 
+var ( // store.Scrubbing
+	_ *store.Scrubbing
+	_ *uint64                         = &new(store.Scrubbing).Done
+	_ *func(bytes int64, done uint64) = &new(store.Scrubbing).Progress
+	_ *func(*store.Log, ids.LogIndex) = &new(store.Scrubbing).Suspect
+	_ *func(seq uint64)               = &new(store.Scrubbing).Mended
+)
+
 var ( // store.Shared
 	_ *store.Shared
-	_ *time.Duration                                                       = &new(store.Shared).SettleTime
-	_ func(*store.Shared)                                                  = (*store.Shared).Changed
-	_ func(*store.Shared, bool) (more bool, err error)                     = (*store.Shared).Collect
-	_ func(*store.Shared, uint64, map[uint64]int64) (more bool, err error) = (*store.Shared).Erase
-	_ func(*store.Shared, vfs.FS, string) error                            = (*store.Shared).Remove
-	_ func(*store.Shared) store.SharedStats                                = (*store.Shared).Stats
+	_ *time.Duration                                                                   = &new(store.Shared).SettleTime
+	_ **store.Sorting                                                                  = &new(store.Shared).Sorting
+	_ func(*store.Shared)                                                              = (*store.Shared).Changed
+	_ func(*store.Shared, bool) (more bool, err error)                                 = (*store.Shared).Collect
+	_ func(*store.Shared, uint64, map[uint64]int64) (more bool, err error)             = (*store.Shared).Erase
+	_ func(*store.Shared, vfs.FS, string) error                                        = (*store.Shared).Remove
+	_ func(*store.Shared, context.Context, store.Scrubbing) (verified map[uint64]bool) = (*store.Shared).Scrub
+	_ func(*store.Shared, context.Context) (more bool, err error)                      = (*store.Shared).Sort
+	_ func(*store.Shared) int64                                                        = (*store.Shared).Sorted
+	_ func(*store.Shared) store.SharedStats                                            = (*store.Shared).Stats
+	_ func(*store.Shared) int64                                                        = (*store.Shared).UnsortedBytes
 )
 
 var ( // store.SharedStats
@@ -217,6 +235,15 @@ var ( // store.SharedStats
 	_ *int64 = &new(store.SharedStats).Punched
 	_ *int64 = &new(store.SharedStats).Packed
 	_ map[store.SharedStats]bool
+)
+
+var ( // store.Sorting
+	_ *store.Sorting
+	_ *func() bool   = &new(store.Sorting).Allowed
+	_ *func() bool   = &new(store.Sorting).LowOnSpace
+	_ *time.Duration = &new(store.Sorting).After
+	_ *int64         = &new(store.Sorting).RunBytes
+	_ *func() int64  = &new(store.Sorting).BufferBytes
 )
 
 var ( // store.Verified

@@ -122,6 +122,7 @@ var ( // engine.Config
 	_ *engine.Timeouts       = &new(engine.Config).Timeouts
 	_ *engine.GossipConfig   = &new(engine.Config).Gossip
 	_ *engine.WALConfig      = &new(engine.Config).WAL
+	_ *engine.DiskConfig     = &new(engine.Config).Disk
 	_ *engine.Limits         = &new(engine.Config).Limits
 	_ *engine.ScrubConfig    = &new(engine.Config).Scrub
 	_ *map[string]string     = &new(engine.Config).Broker
@@ -132,6 +133,13 @@ var ( // engine.Config
 	_ *events.Listener       = &new(engine.Config).Listener
 	_ *func() time.Time      = &new(engine.Config).Now
 	_ *func() time.Duration  = &new(engine.Config).BootTime
+)
+
+var ( // engine.DiskConfig
+	_ *engine.DiskConfig
+	_ *int64 = &new(engine.DiskConfig).BytesPerSecond
+	_ *int64 = &new(engine.DiskConfig).OpsPerSecond
+	_ map[engine.DiskConfig]bool
 )
 
 var _ *error = &engine.ErrConfig
@@ -230,6 +238,7 @@ var ( // engine.Meta
 	_ *int        = &new(engine.Meta).Life
 	_             = &new(engine.Meta).Place
 	_             = &new(engine.Meta).Loss
+	_             = &new(engine.Meta).Identity
 	_ map[engine.Meta]bool
 	_ func(*engine.Meta) bool = (*engine.Meta).RolledBack
 )
@@ -344,6 +353,7 @@ var ( // engine.Status
 	_ *string                   = &new(engine.Status).AdminAddr
 	_                           = &new(engine.Status).Damage
 	_ *int64                    = &new(engine.Status).ScrubPasses
+	_ **admin.DiskUse           = &new(engine.Status).DiskUse
 )
 
 var ( // engine.Timeouts
@@ -362,6 +372,7 @@ var ( // engine.WALConfig
 	_ *time.Duration = &new(engine.WALConfig).MoveEvery
 	_ *int64         = &new(engine.WALConfig).TailBytes
 	_ *int64         = &new(engine.WALConfig).SharedBatchBytes
+	_ *time.Duration = &new(engine.WALConfig).SortAfter
 	_ *bool          = &new(engine.WALConfig).Salvage
 	_ map[engine.WALConfig]bool
 )

@@ -11,8 +11,78 @@ import (
 	loadgen "dyno/loadgen"
 	hdrhistogramgo "github.com/HdrHistogram/hdrhistogram-go"
 	kgo "github.com/twmb/franz-go/pkg/kgo"
+	sasl "github.com/twmb/franz-go/pkg/sasl"
 	io "io"
 	time "time"
+)
+
+var _ func(ctx context.Context, cfg loadgen.Config, passes int, ready func() error) (records int64, err error) = loadgen.Reread
+
+var ( // loadgen.Result
+	_ *loadgen.Result
+	_ *loadgen.Report                                         = &new(loadgen.Result).Report
+	_ *loadgen.Detail                                         = &new(loadgen.Result).Detail
+	_ func(*loadgen.Result, string) *hdrhistogramgo.Histogram = (*loadgen.Result).Histogram
+	_ func(*loadgen.Result) string                            = (*loadgen.Result).Incomplete
+	_ func(*loadgen.Result) ([]byte, error)                   = (*loadgen.Result).JSON
+	_ func(*loadgen.Result) []float64                         = (*loadgen.Result).Rates
+	_ func(*loadgen.Result) string                            = (*loadgen.Result).Violation
+	_ func(*loadgen.Result, io.Writer) error                  = (*loadgen.Result).WriteCSV
+	_ func(*loadgen.Result, string) error                     = (*loadgen.Result).WriteDir
+	_ func(*loadgen.Result, io.Writer) error                  = (*loadgen.Result).WriteLog
+	_ func(*loadgen.Result, string) error                     = (*loadgen.Result).WritePrometheus
+	_ func(*loadgen.Result, io.Writer) error                  = (*loadgen.Result).WriteSeries
+	_ func(*loadgen.Result, io.Writer) error                  = (*loadgen.Result).WriteText
+)
+
+var _ func(ctx context.Context, cfg loadgen.Config) (r *loadgen.Result, err error) = loadgen.Run
+
+var ( // loadgen.SASLConfig
+	_ *loadgen.SASLConfig
+	_ *string = &new(loadgen.SASLConfig).Mechanism
+	_ *string = &new(loadgen.SASLConfig).User
+	_ *string = &new(loadgen.SASLConfig).PassFile
+	_ *string = &new(loadgen.SASLConfig).TokenURL
+	_ *string = &new(loadgen.SASLConfig).Scope
+	_ *string = &new(loadgen.SASLConfig).Extensions
+	_ map[loadgen.SASLConfig]bool
+	_ func(*loadgen.SASLConfig, context.Context, *loadgen.TLSConfig) (sasl.Mechanism, error) = (*loadgen.SASLConfig).Load
+	_ func(*loadgen.SASLConfig) (string, error)                                              = (*loadgen.SASLConfig).Password
+	_ func(*loadgen.SASLConfig, bool) error                                                  = (*loadgen.SASLConfig).Validate
+)
+
+var ( // loadgen.SampleFiles
+	_ *loadgen.SampleFiles
+	_ *string = &new(loadgen.SampleFiles).Values
+	_ *string = &new(loadgen.SampleFiles).Keys
+	_ *string = &new(loadgen.SampleFiles).Headers
+	_ map[loadgen.SampleFiles]bool
+	_ func(loadgen.SampleFiles, *loadgen.Workload) (err error) = (loadgen.SampleFiles).AddTo
+)
+
+var ( // loadgen.Samples
+	_ *loadgen.Samples
+	_ *[][]byte             = &new(loadgen.Samples).Values
+	_ *[][]byte             = &new(loadgen.Samples).Bodies
+	_ *[][]byte             = &new(loadgen.Samples).Keys
+	_ *[][]kgo.RecordHeader = &new(loadgen.Samples).Headers
+	_ *map[string]string    = &new(loadgen.Samples).Sources
+)
+
+var ( // loadgen.Second
+	_ *loadgen.Second
+	_ *time.Duration = &new(loadgen.Second).Length
+	_ *bool          = &new(loadgen.Second).Timed
+	_ *int64         = &new(loadgen.Second).Due
+	_ *int64         = &new(loadgen.Second).Acked
+	_ *int64         = &new(loadgen.Second).Errors
+	_ *int64         = &new(loadgen.Second).AllErrors
+	_ *int64         = &new(loadgen.Second).Lag
+	_ *time.Duration = &new(loadgen.Second).Silence
+	_ *time.Duration = &new(loadgen.Second).Unread
+	_ map[loadgen.Second]bool
+	_ func(*loadgen.Second, string, float64, time.Duration) (missed bool, measured bool) = (*loadgen.Second).Misses
+	_ func(*loadgen.Second, string, float64) (took time.Duration, measured bool)         = (*loadgen.Second).Percentile
 )
 
 var ( // loadgen.Sender
@@ -37,6 +107,7 @@ var ( // loadgen.Size
 	_ *int     = &new(loadgen.Size).Mean
 	_ *float64 = &new(loadgen.Size).Sigma
 	_ *int     = &new(loadgen.Size).Max
+	_          = &new(loadgen.Size).Mix
 	_ map[loadgen.Size]bool
 	_ func(*loadgen.Size) string = (*loadgen.Size).String
 )
@@ -130,6 +201,7 @@ var ( // loadgen.Verification
 	_ *int64             = &new(loadgen.Verification).Unacked
 	_ *int64             = &new(loadgen.Verification).Unchecked
 	_ *int64             = &new(loadgen.Verification).Compacted
+	_ *int64             = &new(loadgen.Verification).Pending
 	_ *int64             = &new(loadgen.Verification).Truncated
 	_ *int64             = &new(loadgen.Verification).Aborted
 	_ *int64             = &new(loadgen.Verification).Torn
@@ -147,6 +219,8 @@ var ( // loadgen.Workload
 	_ *loadgen.Keys     = &new(loadgen.Workload).Keys
 	_ *float64          = &new(loadgen.Workload).Compressibility
 	_ **loadgen.Samples = &new(loadgen.Workload).Samples
+	_                   = &new(loadgen.Workload).Weights
+	_ *int              = &new(loadgen.Workload).HeaderBytes
 	_ map[loadgen.Workload]bool
 )
 
@@ -155,6 +229,7 @@ var _ func(w io.Writer, h *hdrhistogramgo.Histogram) error = loadgen.WritePercen
 
 func init() {
 	constants = append(constants, []constant{
+		{"dyno/loadgen/SampleBytesMax", loadgen.SampleBytesMax, 268435456},
 		{"dyno/loadgen/Step", loadgen.Step, loadgen.Arrivals("step")},
 		{"dyno/loadgen/StickyBytes", loadgen.StickyBytes, 65536},
 		{"dyno/loadgen/Uniform", loadgen.Uniform, loadgen.Arrivals("uniform")},

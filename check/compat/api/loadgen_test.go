@@ -10,7 +10,6 @@ import (
 	loadgen "dyno/loadgen"
 	hdrhistogramgo "github.com/HdrHistogram/hdrhistogram-go"
 	kgo "github.com/twmb/franz-go/pkg/kgo"
-	sasl "github.com/twmb/franz-go/pkg/sasl"
 	io "io"
 	time "time"
 )
@@ -77,6 +76,7 @@ var ( // loadgen.Breakdown
 	_ *[]loadgen.BrokerResult                  = &new(loadgen.Breakdown).Brokers
 	_ *[]loadgen.PartitionResult               = &new(loadgen.Breakdown).Slowest
 	_ *int                                     = &new(loadgen.Breakdown).IdlePartitions
+	_ *string                                  = &new(loadgen.Breakdown).Unclear
 	_ func(*loadgen.Breakdown) (list []string) = (*loadgen.Breakdown).Outliers
 	_ func(*loadgen.Breakdown) string          = (*loadgen.Breakdown).Unloaded
 )
@@ -107,73 +107,90 @@ var ( // loadgen.ClientSettings
 	_ *string        = &new(loadgen.ClientSettings).GroupProtocol
 	_ *time.Duration = &new(loadgen.ClientSettings).RetryBackoff
 	_ *time.Duration = &new(loadgen.ClientSettings).RetryBackoffMax
+	_ *time.Duration = &new(loadgen.ClientSettings).ProcessingTime
+	_ *int           = &new(loadgen.ClientSettings).StickyBytes
 	_ map[loadgen.ClientSettings]bool
+)
+
+var ( // loadgen.Cluster
+	_ *loadgen.Cluster
+	_ *string                       = &new(loadgen.Cluster).ID
+	_ *[]string                     = &new(loadgen.Cluster).Brokers
+	_ func(*loadgen.Cluster) string = (*loadgen.Cluster).String
 )
 
 var ( // loadgen.Config
 	_ *loadgen.Config
-	_ *[]string                                     = &new(loadgen.Config).Brokers
-	_ *string                                       = &new(loadgen.Config).Topic
-	_ *int                                          = &new(loadgen.Config).Topics
-	_ *bool                                         = &new(loadgen.Config).Create
-	_ *bool                                         = &new(loadgen.Config).Delete
-	_ *int                                          = &new(loadgen.Config).Partitions
-	_ *int                                          = &new(loadgen.Config).RF
-	_ *map[string]string                            = &new(loadgen.Config).TopicConfigs
-	_ *loadgen.Acks                                 = &new(loadgen.Config).Acks
-	_ *float64                                      = &new(loadgen.Config).Rate
-	_ *int                                          = &new(loadgen.Config).ClosedLoop
-	_ *loadgen.Profile                              = &new(loadgen.Config).Profile
-	_ *time.Duration                                = &new(loadgen.Config).Duration
-	_ *int64                                        = &new(loadgen.Config).Records
-	_ *time.Duration                                = &new(loadgen.Config).Warmup
-	_ *int                                          = &new(loadgen.Config).Producers
-	_ *uint64                                       = &new(loadgen.Config).Seed
-	_ *int                                          = &new(loadgen.Config).Consumers
-	_ *int                                          = &new(loadgen.Config).Groups
-	_ *string                                       = &new(loadgen.Config).GroupPrefix
-	_ *time.Duration                                = &new(loadgen.Config).RebalanceEvery
-	_ *int64                                        = &new(loadgen.Config).Backlog
-	_ *float64                                      = &new(loadgen.Config).BacklogDrain
-	_ *bool                                         = &new(loadgen.Config).Transactions
-	_ *time.Duration                                = &new(loadgen.Config).CommitEvery
-	_ *float64                                      = &new(loadgen.Config).AbortShare
-	_ *string                                       = &new(loadgen.Config).Isolation
-	_ *float64                                      = &new(loadgen.Config).Tombstones
-	_ *loadgen.Workload                             = &new(loadgen.Config).Workload
-	_ *time.Duration                                = &new(loadgen.Config).Linger
-	_ *string                                       = &new(loadgen.Config).Compression
-	_ *int                                          = &new(loadgen.Config).Inflight
-	_ *int                                          = &new(loadgen.Config).BatchBytes
-	_ *string                                       = &new(loadgen.Config).ClientID
-	_ *loadgen.ClientSettings                       = &new(loadgen.Config).Client
-	_ *int                                          = &new(loadgen.Config).Spread
-	_ *time.Duration                                = &new(loadgen.Config).RetryEvery
-	_ *loadgen.Pipeline                             = &new(loadgen.Config).Pipeline
-	_ *loadgen.TLSConfig                            = &new(loadgen.Config).TLS
-	_ *loadgen.SASLConfig                           = &new(loadgen.Config).SASL
-	_ *bool                                         = &new(loadgen.Config).Verify
-	_ *bool                                         = &new(loadgen.Config).VerifyLive
-	_ *bool                                         = &new(loadgen.Config).UntilSteady
-	_ *time.Duration                                = &new(loadgen.Config).SteadyFor
-	_ *bool                                         = &new(loadgen.Config).UntilStopped
-	_ *loadgen.System                               = &new(loadgen.Config).System
-	_ *int                                          = &new(loadgen.Config).Pending
-	_ *int                                          = &new(loadgen.Config).BufferedBytesMax
-	_ *time.Duration                                = &new(loadgen.Config).DeliveryTimeout
-	_ *time.Duration                                = &new(loadgen.Config).DrainTimeout
-	_ *time.Duration                                = &new(loadgen.Config).ConnectTimeout
-	_ *time.Duration                                = &new(loadgen.Config).ProbeDuration
-	_ *float64                                      = &new(loadgen.Config).Capacity
-	_ *bool                                         = &new(loadgen.Config).Events
-	_ *[]loadgen.Agent                              = &new(loadgen.Config).Agents
-	_ *func(partition int32, service time.Duration) = &new(loadgen.Config).Acked
-	_ *func()                                       = &new(loadgen.Config).Marked
-	_ *func(loadgen.Progress)                       = &new(loadgen.Config).Progress
-	_ *func(*loadgen.Second) (stop string)          = &new(loadgen.Config).Watch
-	_ func(*loadgen.Config, string, string) error   = (*loadgen.Config).SetClient
-	_ func(loadgen.Config) (names []string)         = (loadgen.Config).TopicNames
-	_ func(loadgen.Config) error                    = (loadgen.Config).Validate
+	_ *[]string                                         = &new(loadgen.Config).Brokers
+	_ *string                                           = &new(loadgen.Config).Topic
+	_ *int                                              = &new(loadgen.Config).Topics
+	_ *bool                                             = &new(loadgen.Config).Create
+	_ *bool                                             = &new(loadgen.Config).Delete
+	_ *int                                              = &new(loadgen.Config).Partitions
+	_ *int                                              = &new(loadgen.Config).RF
+	_ *map[string]string                                = &new(loadgen.Config).TopicConfigs
+	_ *loadgen.Acks                                     = &new(loadgen.Config).Acks
+	_ *float64                                          = &new(loadgen.Config).Rate
+	_ *int                                              = &new(loadgen.Config).ClosedLoop
+	_ *loadgen.Profile                                  = &new(loadgen.Config).Profile
+	_ *time.Duration                                    = &new(loadgen.Config).Duration
+	_ *int64                                            = &new(loadgen.Config).Records
+	_ *time.Duration                                    = &new(loadgen.Config).Warmup
+	_ *int                                              = &new(loadgen.Config).Producers
+	_ *uint64                                           = &new(loadgen.Config).Seed
+	_ *int                                              = &new(loadgen.Config).Consumers
+	_ *int                                              = &new(loadgen.Config).Groups
+	_ *string                                           = &new(loadgen.Config).GroupPrefix
+	_ *time.Duration                                    = &new(loadgen.Config).RebalanceEvery
+	_ *int64                                            = &new(loadgen.Config).Backlog
+	_ *float64                                          = &new(loadgen.Config).BacklogDrain
+	_ *bool                                             = &new(loadgen.Config).ConsumeOnly
+	_ *bool                                             = &new(loadgen.Config).FromStart
+	_ *bool                                             = &new(loadgen.Config).Transactions
+	_ *time.Duration                                    = &new(loadgen.Config).CommitEvery
+	_ *float64                                          = &new(loadgen.Config).AbortShare
+	_ *string                                           = &new(loadgen.Config).Isolation
+	_ *float64                                          = &new(loadgen.Config).Tombstones
+	_ *loadgen.Workload                                 = &new(loadgen.Config).Workload
+	_ *time.Duration                                    = &new(loadgen.Config).Linger
+	_ *string                                           = &new(loadgen.Config).Compression
+	_ *int                                              = &new(loadgen.Config).Inflight
+	_ *int                                              = &new(loadgen.Config).BatchBytes
+	_ *string                                           = &new(loadgen.Config).ClientID
+	_ *loadgen.ClientSettings                           = &new(loadgen.Config).Client
+	_ *int                                              = &new(loadgen.Config).Spread
+	_ *time.Duration                                    = &new(loadgen.Config).RetryEvery
+	_ *loadgen.Pipeline                                 = &new(loadgen.Config).Pipeline
+	_ *loadgen.TLSConfig                                = &new(loadgen.Config).TLS
+	_ *loadgen.SASLConfig                               = &new(loadgen.Config).SASL
+	_ *bool                                             = &new(loadgen.Config).Verify
+	_ *bool                                             = &new(loadgen.Config).VerifyLive
+	_ *bool                                             = &new(loadgen.Config).UntilSteady
+	_ *time.Duration                                    = &new(loadgen.Config).SteadyFor
+	_ *bool                                             = &new(loadgen.Config).UntilStopped
+	_ *loadgen.System                                   = &new(loadgen.Config).System
+	_ *int                                              = &new(loadgen.Config).Pending
+	_ *int                                              = &new(loadgen.Config).BufferedBytesMax
+	_ *time.Duration                                    = &new(loadgen.Config).DeliveryTimeout
+	_ *time.Duration                                    = &new(loadgen.Config).DrainTimeout
+	_ *time.Duration                                    = &new(loadgen.Config).ConnectTimeout
+	_ *time.Duration                                    = &new(loadgen.Config).ProbeDuration
+	_ *float64                                          = &new(loadgen.Config).Capacity
+	_ *bool                                             = &new(loadgen.Config).Events
+	_ *[]loadgen.Fault                                  = &new(loadgen.Config).Faults
+	_ *[]loadgen.Fault                                  = &new(loadgen.Config).Undo
+	_ *[]string                                         = &new(loadgen.Config).Limits
+	_ *[]string                                         = &new(loadgen.Config).Notes
+	_ *[]loadgen.Agent                                  = &new(loadgen.Config).Agents
+	_ *func(partition int32, service time.Duration)     = &new(loadgen.Config).Acked
+	_ *func() []kgo.Opt                                 = &new(loadgen.Config).ProducerOpts
+	_ *func()                                           = &new(loadgen.Config).Marked
+	_ *func(loadgen.Progress)                           = &new(loadgen.Config).Progress
+	_ *func(*loadgen.Second) (stop string)              = &new(loadgen.Config).Watch
+	_ func(*loadgen.Config, string, string) error       = (*loadgen.Config).SetClient
+	_ func(*loadgen.Config, string, string) (err error) = (*loadgen.Config).SetShape
+	_ func(loadgen.Config) (names []string)             = (loadgen.Config).TopicNames
+	_ func(loadgen.Config) error                        = (loadgen.Config).Validate
 )
 
 var _ func(ctx context.Context, cfg loadgen.Config) (*kgo.Client, error) = loadgen.Connect
@@ -182,6 +199,7 @@ var ( // loadgen.Consumption
 	_ *loadgen.Consumption
 	_ *int              = &new(loadgen.Consumption).Groups
 	_ *int64            = &new(loadgen.Consumption).LagMax
+	_ *int64            = &new(loadgen.Consumption).Unread
 	_ *int64            = &new(loadgen.Consumption).Redelivered
 	_ *int64            = &new(loadgen.Consumption).Pauses
 	_ *time.Duration    = &new(loadgen.Consumption).PauseMax
@@ -223,6 +241,11 @@ var ( // loadgen.Detail
 	_ *[]string                = &new(loadgen.Detail).Notes
 	_ *map[string]int64        = &new(loadgen.Detail).Percentiles
 	_ **loadgen.Transactions   = &new(loadgen.Detail).Transactions
+	_ *int64                   = &new(loadgen.Detail).Unstored
+	_ *[]loadgen.FaultResult   = &new(loadgen.Detail).Faults
+	_ **loadgen.Cluster        = &new(loadgen.Detail).Cluster
+	_ **loadgen.MachinePauses  = &new(loadgen.Detail).Pauses
+	_ *[]string                = &new(loadgen.Detail).UnlikeJava
 )
 
 var _ *error = &loadgen.ErrAgent
@@ -242,6 +265,32 @@ var ( // loadgen.Event
 	_ *string        = &new(loadgen.Event).Text
 	_ *int64         = &new(loadgen.Event).Count
 	_ map[loadgen.Event]bool
+)
+
+var ( // loadgen.Fault
+	_ *loadgen.Fault
+	_ *time.Duration                                        = &new(loadgen.Fault).At
+	_ *string                                               = &new(loadgen.Fault).Text
+	_ *func(ctx context.Context) (output string, err error) = &new(loadgen.Fault).Run
+)
+
+var ( // loadgen.FaultResult
+	_ *loadgen.FaultResult
+	_ *string         = &new(loadgen.FaultResult).Command
+	_ *bool           = &new(loadgen.FaultResult).Undo
+	_ *time.Duration  = &new(loadgen.FaultResult).At
+	_ *bool           = &new(loadgen.FaultResult).Ran
+	_ *time.Duration  = &new(loadgen.FaultResult).Took
+	_ *string         = &new(loadgen.FaultResult).Failure
+	_ *bool           = &new(loadgen.FaultResult).Stopped
+	_ *string         = &new(loadgen.FaultResult).Output
+	_ **time.Duration = &new(loadgen.FaultResult).Outage
+	_ **time.Duration = &new(loadgen.FaultResult).Before
+	_ **time.Duration = &new(loadgen.FaultResult).During
+	_ **time.Duration = &new(loadgen.FaultResult).Recovery
+	_ **int64         = &new(loadgen.FaultResult).Lost
+	_ **int64         = &new(loadgen.FaultResult).Duplicated
+	_ map[loadgen.FaultResult]bool
 )
 
 var _ func() []string = loadgen.Files
@@ -266,7 +315,27 @@ var ( // loadgen.Keys
 	_ func(*loadgen.Keys) string = (*loadgen.Keys).String
 )
 
+var _ func(ctx context.Context, cfg loadgen.Config, opts loadgen.LearnOptions) (summary string, err error) = loadgen.Learn
+
+var ( // loadgen.LearnOptions
+	_ *loadgen.LearnOptions
+	_ *string                             = &new(loadgen.LearnOptions).Out
+	_ *time.Duration                      = &new(loadgen.LearnOptions).Last
+	_ *int64                              = &new(loadgen.LearnOptions).MaxBytes
+	_ *int64                              = &new(loadgen.LearnOptions).ReadRate
+	_ *func(done float64, received int64) = &new(loadgen.LearnOptions).Progress
+)
+
 var _ func(ctx context.Context, t loadgen.TLSConfig, s loadgen.SASLConfig) (opts []kgo.Opt, err error) = loadgen.LoginOpts
+
+var ( // loadgen.MachinePauses
+	_ *loadgen.MachinePauses
+	_ *time.Duration = &new(loadgen.MachinePauses).P99
+	_ *time.Duration = &new(loadgen.MachinePauses).Max
+	_ *bool          = &new(loadgen.MachinePauses).Explain
+	_ map[loadgen.MachinePauses]bool
+	_ func(*loadgen.MachinePauses) string = (*loadgen.MachinePauses).String
+)
 
 var ( // loadgen.Metrics
 	_ *loadgen.Metrics
@@ -342,6 +411,7 @@ var ( // loadgen.Profile
 	_ *time.Duration    = &new(loadgen.Profile).BurstPeriod
 	_ *float64          = &new(loadgen.Profile).BurstDuty
 	_ *int              = &new(loadgen.Profile).Steps
+	_                   = &new(loadgen.Profile).Curve
 	_ map[loadgen.Profile]bool
 )
 
@@ -401,74 +471,6 @@ var ( // loadgen.Report
 	_ map[loadgen.Report]bool
 )
 
-var _ func(ctx context.Context, cfg loadgen.Config, passes int, ready func() error) (records int64, err error) = loadgen.Reread
-
-var ( // loadgen.Result
-	_ *loadgen.Result
-	_ *loadgen.Report                                         = &new(loadgen.Result).Report
-	_ *loadgen.Detail                                         = &new(loadgen.Result).Detail
-	_ func(*loadgen.Result, string) *hdrhistogramgo.Histogram = (*loadgen.Result).Histogram
-	_ func(*loadgen.Result) string                            = (*loadgen.Result).Incomplete
-	_ func(*loadgen.Result) ([]byte, error)                   = (*loadgen.Result).JSON
-	_ func(*loadgen.Result) []float64                         = (*loadgen.Result).Rates
-	_ func(*loadgen.Result) string                            = (*loadgen.Result).Violation
-	_ func(*loadgen.Result, io.Writer) error                  = (*loadgen.Result).WriteCSV
-	_ func(*loadgen.Result, string) error                     = (*loadgen.Result).WriteDir
-	_ func(*loadgen.Result, io.Writer) error                  = (*loadgen.Result).WriteLog
-	_ func(*loadgen.Result, string) error                     = (*loadgen.Result).WritePrometheus
-	_ func(*loadgen.Result, io.Writer) error                  = (*loadgen.Result).WriteSeries
-	_ func(*loadgen.Result, io.Writer) error                  = (*loadgen.Result).WriteText
-)
-
-var _ func(ctx context.Context, cfg loadgen.Config) (r *loadgen.Result, err error) = loadgen.Run
-
-var ( // loadgen.SASLConfig
-	_ *loadgen.SASLConfig
-	_ *string = &new(loadgen.SASLConfig).Mechanism
-	_ *string = &new(loadgen.SASLConfig).User
-	_ *string = &new(loadgen.SASLConfig).PassFile
-	_ *string = &new(loadgen.SASLConfig).TokenURL
-	_ *string = &new(loadgen.SASLConfig).Scope
-	_ *string = &new(loadgen.SASLConfig).Extensions
-	_ map[loadgen.SASLConfig]bool
-	_ func(*loadgen.SASLConfig, context.Context, *loadgen.TLSConfig) (sasl.Mechanism, error) = (*loadgen.SASLConfig).Load
-	_ func(*loadgen.SASLConfig) (string, error)                                              = (*loadgen.SASLConfig).Password
-	_ func(*loadgen.SASLConfig, bool) error                                                  = (*loadgen.SASLConfig).Validate
-)
-
-var ( // loadgen.SampleFiles
-	_ *loadgen.SampleFiles
-	_ *string = &new(loadgen.SampleFiles).Values
-	_ *string = &new(loadgen.SampleFiles).Keys
-	_ *string = &new(loadgen.SampleFiles).Headers
-	_ map[loadgen.SampleFiles]bool
-	_ func(loadgen.SampleFiles, *loadgen.Workload) (err error) = (loadgen.SampleFiles).AddTo
-)
-
-var ( // loadgen.Samples
-	_ *loadgen.Samples
-	_ *[][]byte             = &new(loadgen.Samples).Values
-	_ *[][]byte             = &new(loadgen.Samples).Bodies
-	_ *[][]byte             = &new(loadgen.Samples).Keys
-	_ *[][]kgo.RecordHeader = &new(loadgen.Samples).Headers
-	_ *map[string]string    = &new(loadgen.Samples).Sources
-)
-
-var ( // loadgen.Second
-	_ *loadgen.Second
-	_ *time.Duration = &new(loadgen.Second).Length
-	_ *bool          = &new(loadgen.Second).Timed
-	_ *int64         = &new(loadgen.Second).Due
-	_ *int64         = &new(loadgen.Second).Acked
-	_ *int64         = &new(loadgen.Second).Errors
-	_ *int64         = &new(loadgen.Second).AllErrors
-	_ *int64         = &new(loadgen.Second).Lag
-	_ *time.Duration = &new(loadgen.Second).Silence
-	_ *time.Duration = &new(loadgen.Second).Unread
-	_ map[loadgen.Second]bool
-	_ func(*loadgen.Second, string, float64) (time.Duration, bool) = (*loadgen.Second).Percentile
-)
-
 func init() {
 	constants = append(constants, []constant{
 		{"dyno/loadgen/AcksAll", loadgen.AcksAll, loadgen.Acks(0)},
@@ -486,6 +488,5 @@ func init() {
 		{"dyno/loadgen/ProofHeader", loadgen.ProofHeader, "dyno"},
 		{"dyno/loadgen/ReadCommitted", loadgen.ReadCommitted, "read_committed"},
 		{"dyno/loadgen/ReadUncommitted", loadgen.ReadUncommitted, "read_uncommitted"},
-		{"dyno/loadgen/SampleBytesMax", loadgen.SampleBytesMax, 268435456},
 	}...)
 }

@@ -6,6 +6,7 @@
 package api_test
 
 import (
+	context "context"
 	wal "dyno/wal"
 	vfs "dyno/wal/vfs"
 	io "io"
@@ -153,7 +154,9 @@ var ( // wal.Log
 	_ func(*wal.Log, *wal.Append) error                                                                    = (*wal.Log).Submit
 	_ func(*wal.Log) error                                                                                 = (*wal.Log).SyncNames
 	_ func(*wal.Log, uint64, uint64) (uint64, error)                                                       = (*wal.Log).Term
-	_ func(*wal.Log, uint64, uint64, uint64, int64) (v wal.Verified, err error)                            = (*wal.Log).Verify
+	_ func(*wal.Log, uint64, uint64, uint64, int64) (wal.Verified, error)                                  = (*wal.Log).Verify
+	_                                                                                                      = (*wal.Log).View
+	_ func(*wal.Log) (syncs int64, payloadBytes int64, took time.Duration)                                 = (*wal.Log).Work
 )
 
 var ( // wal.Notice
@@ -182,8 +185,15 @@ var ( // wal.Options
 	_ *bool                          = &new(wal.Options).Salvage
 	_ *int                           = &new(wal.Options).HeadBytes
 	_ *int64                         = &new(wal.Options).HeadsBytesMax
+	_                                = &new(wal.Options).Scheduler
 	_ *func(wal.Notice)              = &new(wal.Options).Notice
 	_ *func(done int64, total int64) = &new(wal.Options).Progress
+)
+
+var ( // wal.Owned
+	_ *wal.Owned
+	_ *uint64       = &new(wal.Owned).Owner
+	_ *[]wal.Extent = &new(wal.Owned).Extents
 )
 
 var ( // wal.Piece
@@ -241,6 +251,7 @@ var ( // wal.SharedSegment
 	_ *uint64 = &new(wal.SharedSegment).Seq
 	_ *bool   = &new(wal.SharedSegment).InLog
 	_ *int64  = &new(wal.SharedSegment).Space
+	_ *bool   = &new(wal.SharedSegment).Packed
 	_ map[wal.SharedSegment]bool
 )
 
@@ -302,6 +313,18 @@ var ( // wal.Verified
 	_ *int64              = &new(wal.Verified).Bytes
 	_ *int64              = &new(wal.Verified).Reads
 	_ *[]*wal.DamageError = &new(wal.Verified).Damaged
+)
+
+var ( // wal.View
+	_ *wal.View
+	_ func(wal.View, func(data []byte) bool) wal.View                                                      = (wal.View).Checked
+	_ func(wal.View, uint64) (mended bool, err error)                                                      = (wal.View).MendTable
+	_ func(wal.View, uint64, uint64, uint64, int64) ([]wal.Record, error)                                  = (wal.View).Read
+	_ func(wal.View, uint64, []wal.Extent) ([]wal.Piece, error)                                            = (wal.View).ReadShared
+	_ func(wal.View, uint64, []wal.Extent, []wal.Extent, func(bytes int) []byte, func([]byte) error) error = (wal.View).ReadSharedInto
+	_ func(wal.View, func(bytes int64) bool) (intact map[uint64]bool)                                      = (wal.View).ScrubSegments
+	_ func(wal.View, context.Context, uint64, []wal.Owned, int64) (space int64, err error)                 = (wal.View).Sort
+	_ func(wal.View, uint64, uint64, uint64, int64) (out wal.Verified, err error)                          = (wal.View).Verify
 )
 
 func init() {

@@ -156,6 +156,9 @@ var ( // vfs.Gate
 	_ func(*vfs.Gate) <-chan struct{}     = (*vfs.Gate).Waiting
 )
 
+var _ = vfs.Limited
+var _ func(f vfs.File, off int64, n int64) (missed bool) = vfs.Load
+
 var ( // vfs.Mem
 	_ *vfs.Mem
 	_ func(*vfs.Mem, uint64) *vfs.Mem           = (*vfs.Mem).Crash
@@ -214,6 +217,8 @@ var ( // vfs.Protector
 var _ func(f vfs.File, off int64, n int64) error = vfs.Punch
 var _ func(f vfs.File, reads []vfs.DirectRead) error = vfs.ReadBatch
 var _ func(disk vfs.FS, name string) error = vfs.RemoveLarge
+var _ = vfs.Scheduled
+var _ = vfs.ScheduledFile
 var _ func(seed uint64, p float64, err error, ops ...vfs.Op) vfs.Plan = vfs.Seeded
 
 var ( // vfs.Sizer
@@ -240,6 +245,7 @@ var ( // vfs.Sparse
 )
 
 var _ func(f vfs.File, off int64) bool = vfs.Uncached
+var _ func(files []vfs.File) = vfs.WriteBack
 var _ func(fsys vfs.FS, dir string) = vfs.WriteInPlace
 var _ func(f vfs.File, off int64, n int64) error = vfs.Zeros
 

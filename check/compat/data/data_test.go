@@ -71,7 +71,12 @@ var today = time.Now().Round(0)
 
 func newCluster(t *simtest.T, nodes int) *cluster {
 	t.Helper()
-	time.Sleep(time.Until(today)) // the simulated clock starts in 2000, before the stored data was written
+	return newClusterAt(t, nodes, today)
+}
+
+func newClusterAt(t *simtest.T, nodes int, now time.Time) *cluster {
+	t.Helper()
+	time.Sleep(time.Until(now)) // the simulated clock starts in 2000, before the stored data was written
 	c := &cluster{t: t, nodes: make([]*engine.Node, nodes)}
 	var peers []engine.Peer
 	for i := range nodes {
@@ -277,8 +282,8 @@ func (c *cluster) shared() (files []string) {
 	return files
 }
 
-// unpack extracts testdata/commit/name.tar.zst into dir.
-func unpack(t testing.TB, commit, name, dir string) {
+// unpack extracts testdata/commit/name.tar.zst into dir, and returns the time of its last file.
+func unpack(t testing.TB, commit, name, dir string) (written time.Time) {
 	t.Helper()
 	f, err := os.Open(filepath.Join("testdata", commit, name+".tar.zst"))
 	if err != nil {
@@ -293,7 +298,7 @@ func unpack(t testing.TB, commit, name, dir string) {
 	for files := tar.NewReader(plain); ; {
 		h, err := files.Next()
 		if errors.Is(err, io.EOF) {
-			return
+			return written
 		} else if err != nil {
 			t.Fatal(err)
 		}
@@ -303,7 +308,7 @@ func unpack(t testing.TB, commit, name, dir string) {
 		} else if text, rerr := io.ReadAll(files); rerr != nil {
 			err = rerr
 		} else {
-			err = os.WriteFile(file, text, 0o644)
+			written, err = h.ModTime, os.WriteFile(file, text, 0o644)
 		}
 		if err != nil {
 			t.Fatal(err)
@@ -328,7 +333,7 @@ func oldCluster(t *simtest.T, commit, name string, nodes int) *cluster {
 var commits = []struct {
 	hash         string
 	level, cases int
-}{{"c5677a4", 1, 5}, {"f48b346", 4, 10}, {"b6b370f", 8, 11}, {"c7d9b05", 10, 11}}
+}{{"c5677a4", 1, 5}, {"f48b346", 4, 10}, {"b6b370f", 8, 11}, {"c7d9b05", 10, 11}, {"12a275a", 12, 12}}
 
 // TestOldData checks that current nodes open the directories of earlier versions, return every record and accept more.
 // The directories must not use any new format until the cluster's level is raised. Every record must survive a reclaim
@@ -407,6 +412,44 @@ func checkOldFeatures(t *simtest.T, commit string) {
 	c.update("new")
 	c.stop()
 	check(transactions+3, "new")
+}
+
+// TestOldAgedData checks that sorted segments, hollow entries and the producers of many checkpoints are whole, before
+// and after an upgrade. It starts a minute after the data was written, so that no producer has expired.
+func TestOldAgedData(t *testing.T) {
+	t.Parallel()
+	for _, commit := range commits {
+		if commit.level < metadata.LevelSorted {
+			continue
+		}
+		simtest.Parallel(t, commit.hash, func(t *simtest.T) {
+			dir := t.TempDir()
+			written := unpack(t, commit.hash, "aged", dir)
+			c := newClusterAt(t, 1, written.Add(time.Minute))
+			c.cfg[0].DataDir = filepath.Join(dir, c.cfg[0].DataDir)
+			found := surveyFiles(vfs.OS(), c.cfg[0].DataDir)
+			if min(found.shared, found.sorted, found.hollowFrames) == 0 || found.checkpoints < checkpointsMin {
+				t.Fatalf("the stored directory lacks a format: %+v", found)
+			}
+			check := func(producers, records int) {
+				c.start()
+				c.holds(records)
+				c.holdsQuiet(producers)
+				c.holdsSparse()
+				c.holdsTable("stored")
+				c.holdsLedger(transactions)
+			}
+			check(producers, stored)
+			_, err := c.nodes[0].Upgrade(c.ctx())
+			c.must(err)
+			c.awaitLevel(metadata.LevelNewest)
+			c.produceQuietly(producers)
+			c.produce(stored, 2*stored)
+			c.awaitReclaim()
+			c.stop()
+			check(producers+1, 2*stored)
+		})
+	}
 }
 
 // TestOldBackupWithGaps restores the backups that have a compacted topic and a topic with transactions.

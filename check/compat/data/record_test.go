@@ -11,6 +11,7 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+	"time"
 
 	"dyno/engine"
 	"dyno/engine/admin"
@@ -34,18 +35,25 @@ var cases = []struct {
 }{
 	{"log", 1, 0, 1, func(c *cluster) []*vfs.Mem { return c.fill(noReclaim) }},
 	{"files", 1, 0, 1, func(c *cluster) []*vfs.Mem { return c.fill(nil) }},
-	{"half-moved", 1, 0, 1, func(c *cluster) []*vfs.Mem { return c.crash(c.fill(noReclaim), beforeCheckpoint()) }},
+	{"half-moved", 1, 0, 1, func(c *cluster) []*vfs.Mem { return c.crash(c.fill(copyLater), beforeCheckpoint()) }},
 	{"rejoined", 3, 0, 2, rejoined},
 	{"leases", 1, 0, 3, func(c *cluster) []*vfs.Mem { return c.fill(nil, engine.Leases) }},
-	{"appending", 1, 0, 1, func(c *cluster) []*vfs.Mem { return c.crash(c.fill(noReclaim), whileAppending()) }},
+	{"appending", 1, 0, 1, func(c *cluster) []*vfs.Mem { return c.crash(c.fill(copyLater), whileAppending()) }},
 	{"before-cut", 1, 0, 1, func(c *cluster) []*vfs.Mem { return c.crash(c.fill(noReclaim), beforeCut()) }},
 	{"before-release", 1, 0, 1, func(c *cluster) []*vfs.Mem { return c.crash(c.fill(noReclaim), beforeRelease) }},
 	{"recovered", 3, 2, 4, func(c *cluster) []*vfs.Mem { return c.crash(recovered(c), beforeCut()) }},
 	{"groups", 1, 0, 1, withGroup},
 	{"features", 3, 0, 1, withOpenTransaction},
+	{"aged", 1, 0, 1, aged},
 }
 
 func noReclaim(c *engine.Config) { c.WAL.BudgetBytes = 1 << 30 }
+
+// copyLater is like noReclaim, and makes a later reclaim copy the batches to partition files instead of sharing them.
+func copyLater(c *engine.Config) {
+	noReclaim(c)
+	c.WAL.SharedBatchBytes = c.WAL.SegmentBytes
+}
 
 // TestRecord creates the directories and the backup. record.sh runs it at the commit to be recorded.
 func TestRecord(t *testing.T) {
@@ -306,20 +314,29 @@ func add(files *tar.Writer, disk vfs.FS, name string) error {
 	} else if !errors.Is(err, syscall.ENOTDIR) {
 		return err
 	}
-	size, err := disk.Stat(name)
+	text, err := readFile(disk, name)
 	if err != nil {
 		return err
 	}
+	err = files.WriteHeader(&tar.Header{
+		Typeflag: tar.TypeReg, Name: name, Mode: 0o644, Size: int64(len(text)), ModTime: time.Now(),
+	})
+	_, werr := files.Write(text)
+	return errors.Join(err, werr)
+}
+
+func readFile(disk vfs.FS, name string) ([]byte, error) {
+	size, err := disk.Stat(name)
+	if err != nil {
+		return nil, err
+	}
 	f, err := disk.Open(name)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	text := make([]byte, size)
 	if size > 0 {
 		_, err = f.ReadAt(text, 0)
 	}
-	head := &tar.Header{Typeflag: tar.TypeReg, Name: name, Mode: 0o644, Size: size}
-	err = errors.Join(err, f.Close(), files.WriteHeader(head))
-	_, werr := files.Write(text)
-	return errors.Join(err, werr)
+	return text, errors.Join(err, f.Close())
 }

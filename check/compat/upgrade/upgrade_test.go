@@ -51,6 +51,7 @@ func TestLongUpgrade(t *testing.T) {
 	t.Run("f48b346", func(t *testing.T) { upgrade(t, gittest.BuildDyno(t, "f48b346"), 4, today) })
 	t.Run("b6b370f", func(t *testing.T) { upgrade(t, gittest.BuildDyno(t, "b6b370f"), 8, today) })
 	t.Run("c7d9b05", func(t *testing.T) { upgrade(t, gittest.BuildDyno(t, "c7d9b05"), 10, today) })
+	t.Run("12a275a", func(t *testing.T) { upgrade(t, gittest.BuildDyno(t, "12a275a"), 12, today) })
 }
 
 // upgrade runs the test from the old binary then, whose newest level is oldLevel, to the current binary today.
