@@ -47,6 +47,7 @@ type groupLog struct {
 	heads     []entryHead // ascending and without gaps, up to the front of runs
 	applied   ids.LogIndex
 	leads     bool
+	closed    bool
 }
 
 // entryRun holds the cached entries of one append.
@@ -241,8 +242,23 @@ func (l *groupLog) wrap(op string, i ids.LogIndex, err error) error {
 	return fmt.Errorf("cannot %s of group %d at index %d: %w", op, l.stream, i, err)
 }
 
-// entryBytes is the memory overhead of one cached entry, in bytes, in addition to the entry's data.
-const entryBytes = 56
+const (
+	// furtherEntryBytes is the memory of a cached entry beside its data: the raftpb.Entry, and the headers of the
+	// request or message, which stay in the read buffer with the data.
+	furtherEntryBytes = 104
+	// entryBytes applies to the first entry of an append. It includes the entryRun and the tailRun, and the unused
+	// capacity of their slices.
+	entryBytes = furtherEntryBytes + 112
+)
+
+// cachedBytes returns the memory of the entries of one append.
+func cachedBytes(entries []raftpb.Entry) int64 {
+	bytes := int64(entryBytes - furtherEntryBytes)
+	for i := range entries {
+		bytes += furtherEntryBytes + int64(len(entries[i].Data))
+	}
+	return bytes
+}
 
 // evict drops the cached entries of the append with the sequence number seq, and of all earlier appends.
 func (l *groupLog) evict(seq uint64) {

@@ -8,10 +8,7 @@ import (
 
 // Append implements replica.Log. The entries extend the log or replace its tail.
 func (l *groupLog) Append(entries []raftpb.Entry) {
-	bytes := int64(0)
-	for i := range entries {
-		bytes += entryBytes + int64(len(entries[i].Data))
-	}
+	bytes := cachedBytes(entries)
 	lo, end := ids.LogIndex(entries[0].Index), &entries[len(entries)-1]
 	l.mu.Lock()
 	if lo <= l.last {
@@ -22,6 +19,7 @@ func (l *groupLog) Append(entries []raftpb.Entry) {
 	l.runs = append(l.runs, entryRun{seq, l.tail.now, entries[:len(entries):len(entries)]})
 	l.last, l.lastTerm = ids.LogIndex(end.Index), ids.Term(end.Term)
 	l.mu.Unlock()
+	l.tail.held += bytes
 	l.tail.add(tailRun{l, seq, bytes})
 }
 
@@ -32,12 +30,14 @@ func (l *groupLog) dropFrom(lo ids.LogIndex) {
 	n := len(l.runs)
 	for n > 0 && l.runs[n-1].first() >= lo {
 		n--
+		l.tail.held -= cachedBytes(l.runs[n].entries)
 	}
 	clear(l.runs[n:])
 	l.runs = l.runs[:n]
 	if n > 0 {
 		if r := &l.runs[n-1]; r.end() > lo {
 			keep := lo - r.first()
+			l.tail.held -= cachedBytes(r.entries) - cachedBytes(r.entries[:keep])
 			r.entries = r.entries[:keep:keep]
 		}
 	}
@@ -46,6 +46,9 @@ func (l *groupLog) dropFrom(lo ids.LogIndex) {
 // dropRuns removes the cached entries of the n oldest appends. It only reslices l.runs, and copies nothing. The
 // remaining elements are copied when l.runs next outgrows its capacity.
 func (l *groupLog) dropRuns(n int) {
+	for i := range n {
+		l.tail.held -= cachedBytes(l.runs[i].entries)
+	}
 	clear(l.runs[:n])
 	l.runs = l.runs[n:]
 	if len(l.runs) == 0 {
@@ -78,4 +81,14 @@ func (l *groupLog) Reset(index ids.LogIndex, term ids.Term) {
 	if n := len(l.runs); n > 0 {
 		l.dropRuns(n)
 	}
+}
+
+// close frees the cached entries of a group that has stopped, and whose records are durable.
+func (l *groupLog) close() {
+	l.mu.Lock()
+	l.dropHeadsFrom(0)
+	l.dropRuns(len(l.runs))
+	l.mu.Unlock()
+	l.closed = true
+	l.tail.noteClosed()
 }

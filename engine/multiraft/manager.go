@@ -278,6 +278,7 @@ func (g *Group) remove(done chan error, deleteLog bool) {
 		w.out.Records = append(w.out.Records, wal.Record{Stream: uint64(g.spec.Group), Kind: wal.KindRemove})
 	}
 	w.current.calls = append(w.current.calls, func() {
+		g.log.close()
 		g.m.forget(g)
 		done <- g.m.failure()
 	})

@@ -1,6 +1,7 @@
 package multiraft
 
 import (
+	"slices"
 	"sync/atomic"
 	"time"
 )
@@ -14,6 +15,10 @@ type tailCache struct {
 	led, followed runQueue
 	heads         runQueue // the runs that were evicted before they were applied; see entryheads.go
 	headBytes     int64    // the memory of the heads that still exist
+	held          int64    // the memory of the entries that still exist; the queues also count truncated entries
+	closed        int      // the groupLogs that were closed since the queues were last purged
+
+	published atomic.Int64 // see Manager.CachedBytes
 
 	now time.Duration // when the worker's current pass began; 0 unless Manager.paces
 
@@ -25,6 +30,8 @@ const (
 	followedShare = 4
 	// headsShare divides the size of the cache to give the additional room for the heads of entries.
 	headsShare = 4
+	// runsPerClosed is the number of queued runs for which one closed groupLog may stay in memory.
+	runsPerClosed = 32
 )
 
 // ScaleTail sets the size of the cache of recent entries to a percentage of Config.TailBytes. A worker's cache shrinks
@@ -32,6 +39,21 @@ const (
 func (m *Manager) ScaleTail(percent int64) {
 	for _, w := range m.workers {
 		w.tail.withheld.Store(w.tail.max / 100 * (100 - percent))
+	}
+}
+
+// CachedBytes returns the memory of the entries that the workers cache or have read for lagging replicas.
+func (m *Manager) CachedBytes() (bytes int64) {
+	for _, w := range m.workers {
+		bytes += w.tail.published.Load()
+	}
+	return bytes
+}
+
+// publishCachedBytes runs after each pass of the worker.
+func (w *worker) publishCachedBytes() {
+	if bytes := w.tail.held + w.tail.headBytes + w.ahead.bytes; bytes != w.tail.published.Load() {
+		w.tail.published.Store(bytes)
 	}
 }
 
@@ -65,6 +87,18 @@ func (t *tailCache) add(r tailRun) {
 	t.limitHeads(limit / headsShare)
 }
 
+// noteClosed removes the runs of closed groupLogs from the queues, because a run keeps its groupLog and the group's
+// Cold store in memory. It waits for enough closed logs that each costs a constant amount of work.
+func (t *tailCache) noteClosed() {
+	if t.closed++; t.closed*runsPerClosed < len(t.led.runs)+len(t.followed.runs)+len(t.heads.runs) {
+		return
+	}
+	t.closed = 0
+	t.led.purge()
+	t.followed.purge()
+	t.heads.purge()
+}
+
 // runQueue is a queue that tracks the total size of its runs.
 type runQueue struct {
 	bytes  int64
@@ -86,4 +120,13 @@ func (q *runQueue) pop() tailRun {
 		q.runs, q.popped = q.runs[:n], 0
 	}
 	return r
+}
+
+// purge removes the runs of closed groupLogs.
+func (q *runQueue) purge() {
+	q.runs = slices.DeleteFunc(q.runs, func(r tailRun) bool { return r.log == nil || r.log.closed })
+	q.bytes, q.popped = 0, 0
+	for _, r := range q.runs {
+		q.bytes += r.bytes
+	}
 }

@@ -21,3 +21,19 @@ func TestScaleTail(t *testing.T) {
 		}
 	}
 }
+
+func TestClosedLogsLeaveTheCache(t *testing.T) {
+	cache, reader := &tailCache{max: 1 << 30}, newLogReader(NewMemoryLog())
+	const kept = 10 * runsPerClosed
+	appendEach(openGroupLog(1, reader, nil, cache), 1, kept, 1, raftpb.EntryNormal)
+	held := cache.held
+	for range 1000 {
+		l := openGroupLog(2, reader, nil, cache)
+		appendEach(l, 1, 1, 1, raftpb.EntryNormal)
+		appendEach(l, 1, 1, 2, raftpb.EntryNormal) // replaces the entry
+		l.close()
+	}
+	if runs := len(cache.followed.runs); cache.held != held || runs > kept+kept/10 {
+		t.Errorf("the cache has %d bytes in %d runs, want %d bytes in about %d runs", cache.held, runs, held, kept)
+	}
+}

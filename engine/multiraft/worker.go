@@ -96,6 +96,7 @@ func (w *worker) run(n int) {
 		w.await()
 		w.drain(&w.in)
 		w.in.reset()
+		w.publishCachedBytes()
 		if w.trimming {
 			w.trimMemory()
 		}
