@@ -196,7 +196,7 @@ func (c *conn) produce(h header, body []byte, bytes int) (p *produce, ok bool) {
 	if in.parts != 1 {
 		p.parts = make([]producePart, in.parts)
 	}
-	if in.trailing > 0 { // Copy the body, or the log would retain the trailing bytes outside any memory budget.
+	if c.rd.sparse(len(body)) || in.trailing > 0 { // The log must not retain other bytes outside any memory budget.
 		body = slices.Clone(body[:len(body)-in.trailing])
 	}
 	walkProduce(h, body, p.parts)

@@ -67,6 +67,7 @@ type conn struct {
 		heaviest account       // the heaviest account of the last Produce request that was charged
 		refused  []byte        // the frame that could not be decoded
 		produced bool          // a Produce request has begun to arrive
+		counted  int           // the size of the read buffer in counters.readBufferBytes
 		session  session
 		sampler  stages.Sampler
 	}
@@ -91,6 +92,9 @@ type conn struct {
 	}
 }
 
+// connBytes is the heap of an idle connection without its read buffer.
+const connBytes = 14 << 10
+
 func newConn(s *Server, nc net.Conn, e *Endpoint) *conn {
 	c := &conn{
 		srv: s, nc: nc, endpoint: e,
@@ -105,7 +109,7 @@ func newConn(s *Server, nc net.Conn, e *Endpoint) *conn {
 	}
 	c.who.Store(&access.Identity{User: access.Anonymous, Host: access.HostOf(fmt.Sprint(nc.RemoteAddr()))})
 	c.ctx, c.cancel = context.WithCancel(s.ctx)
-	c.rd.slab = slab{size: slabBytesMin, max: s.cfg.SlabBytes}
+	c.rd.slab = slab{size: slabBytesMin, waste: slabBytesMin, max: s.cfg.SlabBytes}
 	c.rd.sampler = stages.NewSampler(s.count.accepted.Load())
 	c.rd.room = make(chan struct{}, 1)
 	c.wr.alarm = time.NewTimer(time.Hour)
@@ -120,6 +124,7 @@ func (c *conn) read() {
 	defer func() {
 		c.srv.partial.release(int64(c.rd.taken))
 		c.srv.budget.release(int64(c.rd.taken))
+		c.countReadBuffer(0)
 		c.endLoginWait()
 		close(c.eof)
 		c.ring.close()
@@ -179,6 +184,9 @@ func (c *conn) fill() bool {
 	if c.rd.moved != before {
 		c.srv.count.slabMoved.Add(c.rd.moved - before)
 	}
+	if !c.rd.own { // the budget for requests counts a dedicated buffer
+		c.countReadBuffer(len(c.rd.buf))
+	}
 	for {
 		c.setReadDeadline()
 		if c.srv.draining.Load() || c.dismissed.Load() {
@@ -199,6 +207,13 @@ func (c *conn) fill() bool {
 		if c.readFailed(err) {
 			return false
 		}
+	}
+}
+
+func (c *conn) countReadBuffer(bytes int) {
+	if bytes != c.rd.counted {
+		c.srv.count.readBufferBytes.Add(int64(bytes - c.rd.counted))
+		c.rd.counted = bytes
 	}
 }
 

@@ -52,6 +52,7 @@ type counters struct {
 	sessions, sessionsDeclined         atomic.Int64
 	fetchVisits                        atomic.Int64
 	refusalsForgotten                  atomic.Int64
+	readBufferBytes                    atomic.Int64
 }
 
 func (c *counters) failed(e code) {
@@ -97,6 +98,9 @@ type Stats struct {
 	FetchVisits           int64 // partitions that Fetch requests have read, with or without a result
 	FetchSessions         int64 // open sessions; a gauge
 	FetchSessionsDeclined int64 // times a session did not fit into the memory for sessions
+
+	// These gauges are the heap of the fetch sessions, and of the connections with their read buffers.
+	FetchSessionBytes, ConnectionBytes int64
 }
 
 // Traffic returns the BytesIn and BytesOut of Stats, without the cost of a Snapshot.
@@ -124,6 +128,8 @@ func (s *Server) Snapshot() Stats {
 		FetchVisits:             c.fetchVisits.Load(),
 		FetchSessions:           c.sessions.Load(),
 		FetchSessionsDeclined:   c.sessionsDeclined.Load(),
+		FetchSessionBytes:       s.sessions.used.Load(),
+		ConnectionBytes:         c.connections.Load()*connBytes + c.readBufferBytes.Load(),
 		RecompressWaits:         c.waitedRecompress.Load(),
 		RefusalsForgotten:       c.refusalsForgotten.Load(),
 		ConnectionsLimitRefused: c.closed[closedLimit].Load(),

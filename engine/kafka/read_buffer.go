@@ -36,6 +36,9 @@ type slab struct {
 	// expected is the predicted upper bound of the next frame's size. It is the size of the largest recent frame, and
 	// decays by 1/32 with each smaller frame.
 	expected int
+	// waste is by how much other bytes have recently exceeded those of Produce requests. It starts at the size of the
+	// first buffer, which a short connection leaves almost empty. See sparse.
+	waste int
 }
 
 const (
@@ -97,6 +100,16 @@ func (s *slab) bareFrame(maxBytes int) (f []byte, ok bool, err error) {
 	}
 	s.r += prefixBytes + int(n)
 	return f[:n], true, nil
+}
+
+// skip notes a frame that is not a Produce request.
+func (s *slab) skip(frameBytes int) { s.waste = min(s.waste+frameBytes, s.max) }
+
+// sparse notes a Produce request, and reports whether its batches should be copied. A cached batch keeps its whole
+// buffer alive, but counts only with its own size, so Produce requests must fill at least half of the buffer.
+func (s *slab) sparse(frameBytes int) bool {
+	s.waste = max(s.waste-frameBytes, 0)
+	return s.waste > 0
 }
 
 // partial reports whether part of the next frame has arrived.

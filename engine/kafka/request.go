@@ -112,6 +112,9 @@ func (c *conn) request(f []byte) bool {
 		return false
 	}
 	h, body, ok := parseHeader(f)
+	if h.key != keyProduce {
+		c.rd.skip(len(f))
+	}
 	e := entry{bytes: bytes}
 	switch {
 	case !ok:
