@@ -492,7 +492,7 @@ func (n *Node) serve() (err error) {
 		Storage: n.storage, Raft: n.raft, Kafka: n.front, Backend: n.backend, Groups: n.groups,
 		Leadership: n.leadership, Readiness: leadership.NewReadiness(n.leading, n.repairer.Stalled),
 		Offloader: n.offloader, OffloadLoop: n.offloadLoop, Retention: n.retention, Repairer: n.repairer,
-		Cleaner: n.cleaner, Eraser: n.eraser, Transactions: transactions,
+		Cleaner: n.cleaner, Eraser: n.eraser, Transactions: transactions, Usage: n.usage,
 		ClockJumps: &n.clock.jumps, Variant: n.variant, Experiment: !n.cfg.Experiment.Shipped(),
 	}
 	n.admin.Attach(n.pages)

@@ -102,6 +102,7 @@ const usualFrameBytesMax = 4 << 20
 func (w *flusher) sizeArena(segmentBytes int64) {
 	if n := int(min(w.frameMax, segmentBytes) + 4*pageBytes); n > cap(w.arena) {
 		w.arena = vfs.Aligned(n)[:0]
+		w.l.counters.arenaBytes.Store(alignedBytes(w.arena))
 	}
 }
 

@@ -75,7 +75,15 @@ func (m *Image) Turn(seq uint64) bool {
 }
 
 // Free releases the memory and leaves the image empty. It invalidates all Data that Read returned earlier.
-func (m *Image) Free() { m.seg, m.buf, m.pieces = nil, nil, nil }
+func (m *Image) Free() {
+	m.seg, m.pieces = nil, nil
+	m.setBuffer(nil)
+}
+
+func (m *Image) setBuffer(buf []byte) {
+	m.log.counters.imageBytes.Add(alignedBytes(buf) - alignedBytes(m.buf))
+	m.buf = buf
+}
 
 // Read is like Log.Read, with the same checks and errors, except that the Data of entries in the loaded segment points
 // into the image. That Data must not be modified and is valid until the next Load or Free. Read blocks on I/O without
@@ -158,7 +166,7 @@ func (m *Image) buffer() []byte {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if int64(len(m.buf)) < m.size {
-		m.buf = vfs.Aligned(int(m.size))
+		m.setBuffer(vfs.Aligned(int(m.size)))
 	}
 	return m.buf
 }

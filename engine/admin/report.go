@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"dyno/engine/ids"
+	"dyno/engine/internal/usage"
 )
 
 // Reporter is a Node that can describe its own state.
@@ -55,6 +56,8 @@ type Report struct {
 	BatchBytesMax int64 `json:"batch_bytes_max,omitempty"`
 	// DiskUse is nil if the node does not serve yet, or runs an older dyno.
 	DiskUse *DiskUse `json:"disk_use,omitempty"`
+	// Usage says who owns the node's heap and disk. It is nil in the same cases as DiskUse.
+	Usage *usage.Report `json:"usage,omitempty"`
 }
 
 // Problem is one kind of trouble that a node has found in itself. It includes its texts, so that a node with another

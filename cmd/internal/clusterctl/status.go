@@ -129,6 +129,7 @@ func printStatus(w io.Writer, s *engine.ClusterStatus) error {
 	printGossip(t, s)
 	if s.Health != nil {
 		printDiskUse(t, s.Health)
+		printOwners(t, s.Health)
 	}
 	if s.Health != nil && s.Health.OpenTransactions > 0 {
 		printTransactions(t, s.Health)
@@ -160,6 +161,24 @@ func printDiskUse(w io.Writer, h *engine.Health) {
 	}
 	if notes != "" {
 		fmt.Fprintf(w, "%sSee \"The disk is the bottleneck\" in docs/runbook.md.\n", notes)
+	}
+}
+
+// printOwners prints who owns each node's heap and files.
+func printOwners(w io.Writer, h *engine.Health) {
+	header, text := "\nSPACE\tUSED\tOWNERS\n", textfile.PrintableLine
+	for _, n := range h.Nodes {
+		if n.Usage == nil {
+			continue
+		}
+		heap, disk, limit := n.Usage.Heap, n.Usage.Disk, ""
+		if n.Usage.MemoryLimitBytes > 0 {
+			limit = " of " + FormatBytes(n.Usage.MemoryLimitBytes)
+		}
+		fmt.Fprintf(w, "%snode %d heap\t%s%s\t%s\n", header, n.Node, FormatBytes(heap.Sum()), limit,
+			text(heap.String()))
+		fmt.Fprintf(w, "node %d files\t%s\t%s\n", n.Node, FormatBytes(disk.Sum()), text(disk.String()))
+		header = ""
 	}
 }
 

@@ -26,6 +26,7 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	c.collectVariant(ch)
 	c.collectGroups(ch)
 	c.collectProducers(ch)
+	c.collectUsage(ch)
 }
 
 func (c *collector) collectGroups(ch chan<- prometheus.Metric) {

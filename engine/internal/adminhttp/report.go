@@ -75,7 +75,7 @@ func (s *Server) BriefReport() admin.Report {
 			r.Topics = append(r.Topics, t.TopicReport)
 		}
 		r.Groups, r.BatchBytesMax = n.Groups.Stats().Groups, s.Meta.Configs().BatchBytesMax
-		r.DiskUse = n.diskUse()
+		r.DiskUse, r.Usage = n.diskUse(), n.Usage()
 		open := n.Transactions.OpenStates()
 		r.OpenTransactions, r.Transactions = len(open), diagnosis.DescribeTransactions(open, n.Raft.Clock().Now)
 	}

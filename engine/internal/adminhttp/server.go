@@ -28,6 +28,7 @@ import (
 	"dyno/engine/internal/peers"
 	"dyno/engine/internal/reclaim"
 	"dyno/engine/internal/repair"
+	"dyno/engine/internal/usage"
 	"dyno/engine/kafka"
 	"dyno/engine/multiraft"
 	"dyno/engine/variants"
@@ -78,6 +79,7 @@ type Parts struct {
 	Eraser       *reclaim.Eraser
 	Transactions *backend.Transactions
 	ClockJumps   *atomic.Int64
+	Usage        func() *usage.Report
 	Variant      *variants.Produce
 	Experiment   bool // the node runs with an experimental configuration
 

@@ -8,6 +8,7 @@ import (
 	"dyno/engine/admin"
 	"dyno/engine/gossip"
 	"dyno/engine/ids"
+	"dyno/engine/internal/usage"
 	"dyno/engine/multiraft"
 	"dyno/engine/replica"
 )
@@ -28,6 +29,7 @@ type Status struct {
 	// ScrubPasses is how often the scrub has read all replicas since the node started.
 	ScrubPasses int64          `json:"scrub_passes"`
 	DiskUse     *admin.DiskUse `json:"disk_use"`
+	Usage       *usage.Report  `json:"usage"`
 }
 
 // GroupStatus is the state of the node's replica of one Raft group. Indexes are inclusive.
@@ -58,7 +60,7 @@ func (n *Parts) Status() Status {
 		Node: n.Dir.Node, Cluster: n.Dir.ClusterID, Ready: n.Life.Ready() == nil,
 		DiskFull: n.Storage.WAL.Full(), LogBytes: n.Storage.WAL.Size(), Metadata: groupStatus(n.Meta.Group.Status()),
 		KafkaAddr: n.KafkaAddr, AdminAddr: n.AdminAddr, Damage: n.damage(), ScrubPasses: n.Repairer.Stats().ScrubPasses,
-		DiskUse: n.diskUse(),
+		DiskUse: n.diskUse(), Usage: n.Usage(),
 	}
 	if err := n.Life.Err(); err != nil {
 		s.Error = err.Error()

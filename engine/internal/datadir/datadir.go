@@ -115,6 +115,8 @@ func (m *Meta) version() int {
 
 // Dir is an open data directory. It is safe for concurrent use.
 type Dir struct {
+	oldSpace atomic.Pointer[oldSpace] // see OldBytes
+
 	FS        vfs.FS
 	Path      string
 	Node      ids.NodeID

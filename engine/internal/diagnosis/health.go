@@ -15,6 +15,7 @@ import (
 	"dyno/engine/gossip"
 	"dyno/engine/ids"
 	"dyno/engine/internal/repair"
+	"dyno/engine/internal/usage"
 	"dyno/engine/metadata"
 )
 
@@ -70,6 +71,8 @@ type NodeHealth struct {
 	Problems []string `json:"problems,omitempty"`
 	// DiskUse is nil if the node does not report it. A bottleneck does not affect the health.
 	DiskUse *admin.DiskUse `json:"disk_use,omitempty"`
+	// Usage says who owns the node's heap and disk. It is nil if the node does not report that.
+	Usage *usage.Report `json:"usage,omitempty"`
 }
 
 // NodeDamage is damage on one node.
@@ -182,7 +185,7 @@ func (a *assessment) checkMajority() {
 func (a *assessment) checkNode(id ids.NodeID) {
 	r, counts := a.answers[id], a.counts[id]
 	n := NodeHealth{Node: id, State: "unknown", Leads: counts.leads, Holds: counts.holds, Disk: r.Disk,
-		Version: r.Version, AdminName: r.AdminName, DiskUse: r.DiskUse}
+		Version: r.Version, AdminName: r.AdminName, DiskUse: r.DiskUse, Usage: r.Usage}
 	for _, p := range r.Problems {
 		n.Problems = append(n.Problems, p.Title)
 	}
@@ -243,7 +246,7 @@ func (a *assessment) lastHeard(id ids.NodeID) string {
 	return fmt.Sprintf("not seen since node %d started", a.self)
 }
 
-// diskUse says how much space a node has left, and how much of the disk its topics use.
+// diskUse says how much space a node has left, and who uses the rest.
 func (a *assessment) diskUse(r *answer) string {
 	text := fmt.Sprintf("%s of %s are free.", formatBytes(r.Disk.FreeBytes), formatBytes(r.Disk.SizeBytes))
 	sum, largest, most := r.topicBytes(), "", int64(0)
@@ -252,13 +255,20 @@ func (a *assessment) diskUse(r *answer) string {
 			largest, most = t.Name, local.Bytes
 		}
 	}
+	if most > 0 {
+		text += fmt.Sprintf(" Topics use %s; the largest is %s with %s.", formatBytes(sum), largest, formatBytes(most))
+	}
+	used := r.Disk.SizeBytes - r.Disk.FreeBytes
+	if r.Usage != nil {
+		own := r.Usage.Disk.Sum()
+		return fmt.Sprintf("%s The node's files take %s: %s. The file system and files of other programs take %s.",
+			text, formatBytes(own), r.Usage.Disk, formatBytes(max(0, used-own)))
+	}
 	if most == 0 {
 		return text
 	}
-	other := max(0, r.Disk.SizeBytes-r.Disk.FreeBytes-sum)
-	return fmt.Sprintf("%s Topics use %s; the largest is %s with %s. "+
-		"The WAL's spare space and files of other programs take %s.",
-		text, formatBytes(sum), largest, formatBytes(most), formatBytes(other))
+	return fmt.Sprintf("%s The node's other files and files of other programs take %s.", text,
+		formatBytes(max(0, used-sum)))
 }
 
 func (a *assessment) checkDamage(id ids.NodeID) {

@@ -40,6 +40,7 @@ type pageView struct {
 	Nonce, Filter string
 	All           bool
 	Disks         []NodeHealth // the nodes that report the use of their disks
+	Owners        []NodeHealth // the nodes that report who owns their heaps and disks
 	Topics        table[TopicHealth]
 	Groups        table[GroupHealth]
 	Damage        table[NodeDamage]
@@ -78,6 +79,7 @@ func WritePage(w http.ResponseWriter, h *Health, filter string, all bool) {
 			t.Rates.BytesIn + t.Rates.BytesOut + float64(t.Bytes)/1e15
 	})
 	v.Disks = slices.DeleteFunc(slices.Clone(h.Nodes), func(n NodeHealth) bool { return n.DiskUse == nil })
+	v.Owners = slices.DeleteFunc(slices.Clone(h.Nodes), func(n NodeHealth) bool { return n.Usage == nil })
 	v.Groups = newTable(v, h.Groups, func(g GroupHealth) string { return g.Name + "\n" + g.Topic }, nil)
 	v.Damage = newTable(v, h.Damage, func(d NodeDamage) string { return d.Topic },
 		func(d NodeDamage) float64 { return float64(oneIf(d.State == "lost")) })

@@ -17,6 +17,8 @@ import (
 const (
 	// LimitMin is the lowest limit from which budgets are derived. A node cannot keep to a lower limit.
 	LimitMin = 64 << 20
+	// ReplicaBytes is the heap of an open replica without its records, its indexes and its producers.
+	ReplicaBytes = 8400
 	// bufferPercentMin keeps a node usable if the sizes that its operator has set leave too little memory.
 	bufferPercentMin = 20
 	// queueSlack is the room in the queue to a peer beside the send windows. The queue also counts the write in

@@ -56,6 +56,7 @@ type Cleaner struct {
 	cfg CleanerConfig
 
 	passes, steps, failures, read, appended atomic.Int64
+	keyBytes                                atomic.Int64 // see KeyBytes
 
 	jobs   []*cleanJob
 	failed map[ids.GroupID]*failedRound // the partitions whose last step has failed
@@ -118,13 +119,18 @@ func (c *Cleaner) Status(g ids.GroupID) CleanStatus {
 	return c.status[g]
 }
 
+// KeyBytes returns the memory that the current rounds have for their keys. It is safe for concurrent use.
+func (c *Cleaner) KeyBytes() int64 { return c.keyBytes.Load() }
+
 func (c *Cleaner) publish() {
-	status := map[ids.GroupID]CleanStatus{}
+	status, keyBytes := map[ids.GroupID]CleanStatus{}, int64(0)
 	for _, j := range c.jobs {
+		keyBytes += j.keyBytes
 		if j.round != nil {
 			status[j.r.Group.ID()] = CleanStatus{Began: j.began, Progress: j.round.Progress()}
 		}
 	}
+	c.keyBytes.Store(keyBytes)
 	for g, f := range c.failed {
 		if f.failures >= cleanFailuresShown {
 			status[g] = CleanStatus{Err: f.err}

@@ -55,6 +55,12 @@ func (r *Reserve) restore() {
 	_ = f.Close()
 }
 
+// Held returns the size of the file.
+func (r *Reserve) Held() int64 {
+	size, _ := r.FS.Stat(r.Dir + reserveFile) // a missing file takes no space
+	return size
+}
+
 // Release deletes the file, and reports whether it has done so. No Offloader may be running on another goroutine.
 func (r *Reserve) Release() bool {
 	r.held = 0

@@ -1,0 +1,89 @@
+package engine
+
+import (
+	"math"
+	"path"
+	"runtime/metrics"
+
+	"dyno/engine/internal/datadir"
+	"dyno/engine/internal/memory"
+	"dyno/engine/internal/metastore"
+	"dyno/engine/internal/usage"
+	"dyno/wal"
+)
+
+// This file collects the counters of all owners of the node's heap and disk. TestOwnersAddUp compares the sums with the
+// real heap and the real files, and fails if a cost below is out of date.
+
+const (
+	// nodeBytes is the heap of a node without topics and clients, and peerBytes is the heap for each other node.
+	nodeBytes, peerBytes = 540 << 10, 150 << 10
+	// metadataFactor is the heap of the metadata as a multiple of its size in a snapshot.
+	metadataFactor = 3
+)
+
+// usage returns who owns the node's heap and disk. The node must have started.
+func (n *Node) usage() *usage.Report {
+	log := n.log.Usage()
+	r := &usage.Report{Heap: n.heapOwners(log), Disk: n.diskOwners(log)}
+	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
+	metrics.Read(live)
+	r.LiveHeapBytes = int64(live[0].Value.Uint64())
+	if limit := n.cfg.Limits.MemoryBytes; limit < math.MaxInt64 {
+		r.MemoryLimitBytes = limit
+	}
+	return r
+}
+
+func (n *Node) heapOwners(log wal.Usage) (l usage.Ledger) {
+	b, front := &n.memory, n.front.Snapshot()
+	l.Add("node", nodeBytes+peerBytes*int64(len(n.meta.OtherNodes())), 0)
+	l.Add("replicas", int64(n.replicas.Len())*memory.ReplicaBytes, 0)
+	l.Add("metadata", n.meta.Image().Bytes()*metadataFactor, b.Metadata*metadataFactor)
+	l.Add("producers", n.replicas.ProducerStats().Bytes(), b.Producers)
+	for _, state := range n.groups.Budgets() {
+		l.Add(state.Name, state.Used(), state.Bytes)
+	}
+	l.Add("wal_index", n.walIndexBytes(), b.WALIndexBytes(n.lastStateBytes.Load()))
+	l.Add("entry_cache", n.raft.CachedBytes(), b.TailMax)
+	l.Add("connections", front.ConnectionBytes, 0)
+	l.Add("requests", front.BytesInFlight, b.Requests)
+	l.Add("fetches", front.FetchBytesInFlight+front.FetchSessionBytes, b.Fetches+b.Fetches/8)
+	l.Add("peer_queues", n.peerQueueBytes(), b.PeerQueues)
+	l.Add("wal_writes", log.FrameBytes, 0)
+	l.Add("segment_copy", log.ImageBytes, 0)
+	l.Add("compaction_keys", n.cleaner.KeyBytes(), b.Keys)
+	return l
+}
+
+// walIndexBytes returns the heap of the indexes that locate the entries and the batches in the WAL.
+func (n *Node) walIndexBytes() int64 {
+	bytes := n.log.IndexBytes()
+	for _, r := range n.replicas.All() {
+		bytes += r.HotIndexBytes()
+	}
+	return bytes
+}
+
+func (n *Node) peerQueueBytes() (bytes int64) {
+	if n.peers == nil {
+		return 0
+	}
+	for _, peer := range n.peers.Stats().Peers {
+		for _, lane := range peer.Lanes {
+			bytes += lane.QueueBytes
+		}
+	}
+	return bytes
+}
+
+func (n *Node) diskOwners(log wal.Usage) (l usage.Ledger) {
+	snapshot, _ := n.cfg.FS.Stat(path.Join(n.dir.Home(), datadir.MetadataDir, metastore.SnapshotFile)) // may be missing
+	l.Add("wal", n.log.Size()+log.CatalogBytes, n.cfg.WAL.BudgetBytes)
+	l.Add("wal_spares", log.SpareBytes, 0)
+	l.Add("shared_segments", n.storage.Shared.Stats().SpaceBytes, 0)
+	l.Add("metadata", snapshot, 0)
+	l.Add("reserve", n.reserve.Held(), n.reserve.Bytes)
+	l.Add("abandoned_wals", n.dir.OldBytes(), 0)
+	return l
+}
