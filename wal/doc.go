@@ -22,7 +22,7 @@
 //
 // The flusher (flusher.go) is the only goroutine that writes segments, the index and the list of segments. The pool
 // (segmentpool.go) creates segments before they are needed. Log owns both goroutines, and Close waits for them. Open
-// reads the segments on temporary goroutines, one per processor and at least two.
+// reads the segments on temporary goroutines, at least two and at most one per processor.
 //
 // # The directory
 //
@@ -158,8 +158,9 @@
 //	continue in a new segment; after a clean shutdown, or if there is no space
 //	   for a new segment, continue in the tail
 //
-// Each record is read once, in full, to verify its checksum. The same pass caches a prefix of each entry for callers
-// that need only the prefix for their replay (Options.HeadBytes, Heads).
+// Each record is read once, in full, to verify its checksum; a tail with more records than fit into memory is read
+// twice. The same pass caches a prefix of each entry for callers that need only the prefix for their replay
+// (Options.HeadBytes, Heads, LoadHeads).
 //
 // Why no acknowledged record is lost. Suppose that an acknowledged record ends at byte b of segment s. The bytes up to
 // b are durable by I4, all earlier segments are durable by I3, and the name of s is durable by I2. If s is the tail,
@@ -316,8 +317,8 @@
 // # Overhead
 //
 // Each record adds 48 bytes and up to 7 bytes of padding. Each frame adds 80 bytes and is padded to a full page. The
-// index uses 8 bytes of memory per live entry and about 300 bytes per stream. See BenchmarkGroupCommit and
-// BenchmarkRecovery.
+// index uses 8 bytes of memory per live entry and about 300 bytes per stream. The log's size does not limit that
+// memory, so the caller watches Live. See BenchmarkGroupCommit and BenchmarkRecovery.
 //
 // Read next: flusher.go (the loop), frame.go (the format), zerofill.go, index.go, recover.go,
 // share.go, salvage.go, and crash_test.go and share_test.go, which cut the power at every call.

@@ -70,12 +70,18 @@ func (h *header) put(b []byte, k segKey, pos int64) {
 // get decodes the header in b. It reports whether the header is valid for position pos of segment k. Stale bytes in a
 // recycled file fail this check. It does not verify the payload.
 func (h *header) get(b []byte, k segKey, pos int64) bool {
+	return seqMatches(b, k) && h.getWith(new([headerBytes]byte), b, k, pos)
+}
+
+func seqMatches(b []byte, k segKey) bool { return seqOf(b) == k.seq || mutant.NoSeq.On() }
+
+// getWith is like get, but uses the buffer c for the checksum instead of allocating a buffer.
+func (h *header) getWith(c *[headerBytes]byte, b []byte, k segKey, pos int64) bool {
 	_ = b[headerBytes-1]
-	if binary.LittleEndian.Uint64(b[40:]) != k.seq && !mutant.NoSeq.On() {
+	if !seqMatches(b, k) {
 		return false
 	}
 	want := binary.LittleEndian.Uint32(b)
-	var c [headerBytes]byte
 	copy(c[:], b)
 	binary.LittleEndian.PutUint32(c[0:], uint32(pos/alignBytes))
 	if crc32.Update(k.seed, castagnoli, c[:]) != want {

@@ -45,7 +45,7 @@ type Log struct {
 	closeOnce sync.Once
 	closeErr  error
 
-	heads atomic.Pointer[heads] // cached entry prefixes, or nil; immutable after Open
+	heads atomic.Pointer[heads] // cached entry prefixes, or nil; only Open changes a stored value
 
 	badSegment atomic.Pointer[badSegment] // see Permanent
 	damaged    []Run                      // the entries that Open found damaged; immutable after Open

@@ -50,6 +50,9 @@ func (p *logAndModel) open(t *rapid.T) {
 	p.l, p.image = l, nil
 	for id, s := range p.model {
 		for at := s.first; at <= s.last(); at++ {
+			if len(l.Heads(id, at, at+1)) == 0 {
+				l.LoadHeads(at, []uint64{id, id%3 + 1})
+			}
 			for i, r := range l.Heads(id, at, s.last()+1) {
 				want := s.entries[at+uint64(i)-s.first]
 				front := want.data[:min(len(want.data), p.o.HeadBytes)]

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 	"path"
-	"runtime"
 	"slices"
 	"strings"
 
@@ -27,6 +26,7 @@ type recovery struct {
 	oldest uint64
 	win    window // uses direct I/O, so that the end of the log is found on the disk and not in the page cache
 
+	rescanTail  bool     // r.end lacks some of the tail's records; see scanTail
 	salvaging   bool     // an earlier attempt has found damage; see the type salvage
 	packedTwice []uint64 // segments that have both a packed file and the original file
 }
@@ -40,7 +40,7 @@ type firstFrame struct {
 // run loads the directory into the log and prepares it for writing:
 //
 //  1. Find the tail, the last segment with a valid first frame. Read its records up to the first invalid one, and keep
-//     them for step 4.
+//     them for step 4 unless they are too many.
 //  2. If a later flush header has a durable watermark beyond that position, the log is corrupt rather than torn, and
 //     Open fails.
 //  3. Follow the first frames from the tail back to the oldest unreleased segment. Each one names the previous segment
@@ -265,112 +265,6 @@ func (r *recovery) linkSegments() error {
 	}
 	slices.Reverse(r.chain)
 	slices.Reverse(r.limits)
-	return nil
-}
-
-// scanResult is the outcome of scanning one segment. A reader goroutine sends it to recovery.replay.
-type scanResult struct {
-	scanned
-	err error
-}
-
-// replay reads the segments of the log in parallel and applies their records in order. To bound its memory use, it
-// reads ahead by at most two segments per reader goroutine.
-func (r *recovery) replay() error {
-	if o := &r.l.opts; o.HeadBytes > 0 {
-		r.l.heads.Store(newHeads(o))
-	}
-	n := len(r.chain)
-	out := make([]chan scanResult, n)
-	for i := range out {
-		out[i] = make(chan scanResult, 1)
-	}
-	readers := min(n, max(2, runtime.GOMAXPROCS(0)))
-	work := make(chan int, n) // has room for all segments, so sends never block
-	tokens := make(chan struct{}, 2*readers)
-	stop := make(chan struct{})
-	finished := make(chan struct{}, readers)
-	for range readers {
-		go func() {
-			r.read(work, tokens, stop, out)
-			finished <- struct{}{}
-		}()
-	}
-	for i := range n {
-		work <- i
-	}
-	close(work)
-	var err error
-	var done, total int64
-	for _, limit := range r.limits {
-		total += limit
-	}
-	for i := 0; i < n && err == nil; i++ {
-		r.l.opts.Progress(done, total)
-		done += r.limits[i]
-		p := <-out[i]
-		if err = p.err; err == nil {
-			err = r.apply(i, &p.scanned)
-		}
-		<-tokens
-	}
-	close(stop)
-	for range readers {
-		<-finished
-	}
-	return err
-}
-
-// read is the main loop of each goroutine that scans segments for the replay method.
-func (r *recovery) read(work <-chan int, tokens chan<- struct{}, stop <-chan struct{}, out []chan scanResult) {
-	var win window
-	for {
-		// Take a read-ahead token before taking a segment. A reader with a token takes the oldest remaining segment, so
-		// reading ahead can never block the segment that must be applied next.
-		select {
-		case tokens <- struct{}{}:
-		case <-stop:
-			return
-		}
-		i, ok := <-work
-		if !ok {
-			return
-		}
-		if r.chain[i] == r.tail {
-			out[i] <- scanResult{scanned: r.end} // findTail has already scanned the last segment
-			continue
-		}
-		s := r.all[r.chain[i]]
-		sc, err := scan(s, &win, r.limits[i], keepRecords, r.l.opts.HeadBytes)
-		if err == nil && sc.end != r.limits[i] && !mutant.NoWatermark.On() {
-			err = &DamageError{File: s.name, Pos: sc.end,
-				Reason: fmt.Sprintf("%s, but the next segment shows that this segment was durable up to byte %d",
-					sc.why, r.limits[i])}
-		}
-		out[i] <- scanResult{sc, err}
-	}
-}
-
-// apply adds the records of one segment to the index.
-func (r *recovery) apply(i int, sc *scanned) error {
-	s, rest := r.all[r.chain[i]], sc.heads
-	for k := range sc.records {
-		c := &sc.records[k]
-		st := r.w.stream(c.stream)
-		st.listIn(s)
-		st.apply(&c.change, s)
-		if h := r.l.heads.Load(); h != nil {
-			n := len(c.head(rest, h.each))
-			h.apply(c.stream, &c.change, c.typ, rest[:n])
-			rest = rest[n:]
-		}
-		if c.kind == KindRemove {
-			st.nextRemoved = true
-			r.w.dropIfRemoved(st)
-		}
-		st.nextRemoved = false
-	}
-	s.end = sc.end
 	return nil
 }
 

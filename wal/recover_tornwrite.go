@@ -2,13 +2,14 @@ package wal
 
 import (
 	"fmt"
+	"unsafe"
 
 	"dyno/internal/mutant"
 	"dyno/wal/vfs"
 )
 
 // findTail finds the end of the log and distinguishes a torn write from corruption.
-func (r *recovery) findTail() (err error) {
+func (r *recovery) findTail() error {
 	r.tail = -1
 	for i := range r.all {
 		if r.first[i].ok {
@@ -18,7 +19,7 @@ func (r *recovery) findTail() (err error) {
 	var end point
 	if r.tail >= 0 {
 		t := r.all[r.tail]
-		if r.end, err = scan(t, &r.win, t.size, keepRecords, r.l.opts.HeadBytes); err != nil {
+		if err := r.scanTail(t); err != nil {
 			return err
 		}
 		end = point{t.seq, r.end.end}
@@ -51,6 +52,21 @@ func (r *recovery) findTail() (err error) {
 		return e
 	}
 	return nil
+}
+
+// scanTail finds the end of the valid records in the tail. It keeps the records for the replay, unless they would take
+// more than about a quarter of Options.HeadsBytesMax.
+func (r *recovery) scanTail(t *segment) error {
+	o := &r.l.opts
+	each := int64(unsafe.Sizeof(scannedRecord{})) + int64(o.HeadBytes)
+	r.end = scanned{spillAt: int(max(o.HeadsBytesMax/4/each, spillRecords)), spill: func(sc *scanned) error {
+		if !r.rescanTail {
+			r.rescanTail, sc.spillAt, sc.records, sc.heads = true, spillRecords, nil, nil
+		}
+		sc.forget()
+		return nil
+	}}
+	return r.end.extend(t, &r.win, t.size, keepRecords, o.HeadBytes)
 }
 
 // continueAfterTail makes the tail durable, and lets the flusher resume in the tail or begin a new segment.

@@ -57,9 +57,7 @@ func (r *salvage) run() error {
 		if err != nil {
 			return err
 		}
-		if err := r.apply(i, &sc); err != nil {
-			return err
-		}
+		r.apply(i, &sc)
 	}
 	r.l.damaged = r.damagedRuns()
 	return nil
@@ -231,7 +229,7 @@ func nextHeader(s *segment, win *window, pos, limit int64) (h header, at int64, 
 
 // apply adds the records of one segment to the index. Before the catalog's position, the streams already have their
 // final shape, so a record only tells where an entry is.
-func (r *salvage) apply(i int, sc *scanned) error {
+func (r *salvage) apply(i int, sc *scanned) {
 	s := r.all[r.chain[i]]
 	for _, c := range sc.records {
 		if c.damaged {
@@ -249,7 +247,7 @@ func (r *salvage) apply(i int, sc *scanned) error {
 			st.move(&c.change, s)
 		}
 	}
-	return r.recovery.apply(i, sc)
+	r.recovery.apply(i, sc)
 }
 
 // damagedRuns lists the live entries that are damaged or were not found.

@@ -19,6 +19,8 @@ type window struct {
 	buf  []byte // reused for the next file
 	off  int64  // position of buf[0]
 	have int    // number of valid bytes in buf
+
+	scratch [headerBytes]byte // see header.getWith
 }
 
 func (w *window) reset(f vfs.File, size int64) {
@@ -89,6 +91,28 @@ type scanned struct {
 	torn    bool // the invalid bytes are from a torn write, and not from an earlier use of the file
 
 	skippedTo int64 // the end of the last damaged range that a salvage has skipped
+
+	// If spill is set, the scan calls it whenever it holds spillAt records, and stops on an error. spill must empty the
+	// fields records and heads. A segment of small records would otherwise take more memory than its own size.
+	spill   func(*scanned) error
+	spillAt int
+}
+
+// spillRecords is the usual value of scanned.spillAt.
+const spillRecords = 4096
+
+// forget empties the lists of records and prefixes, and keeps their memory.
+func (r *scanned) forget() { r.records, r.heads = r.records[:0], r.heads[:0] }
+
+// each passes the records and their prefixes of at most n bytes to the callback.
+func (r *scanned) each(n int, do func(c *scannedRecord, head []byte)) {
+	rest := r.heads
+	for k := range r.records {
+		c := &r.records[k]
+		head := c.head(rest, n)
+		do(c, head)
+		rest = rest[len(head):]
+	}
 }
 
 // frameInfo describes one frame of a scanned segment, so that Dump can print it.
@@ -116,7 +140,7 @@ func (r *scanned) extend(s *segment, win *window, limit int64, keep, heads int) 
 			return fmt.Errorf("cannot read %s at byte %d: %w", s.name, pos, badSector(s.name, pos, err))
 		}
 		var h header
-		if len(b) < headerBytes || !h.get(b, s.segKey, pos) {
+		if len(b) < headerBytes || !h.getWith(&win.scratch, b, s.segKey, pos) {
 			r.why, r.torn = describeInvalid(b, s.segKey)
 			return nil
 		}
@@ -148,6 +172,11 @@ func (r *scanned) extend(s *segment, win *window, limit int64, keep, heads int) 
 			return nil
 		}
 		r.end = pos + recordBytes(int(h.size))
+		if r.spill != nil && len(r.records) >= r.spillAt {
+			if err := r.spill(r); err != nil {
+				return err
+			}
+		}
 	}
 }
 
