@@ -80,6 +80,9 @@ type Config struct {
 	Now func() time.Time
 	// BootTime is a monotonic clock that keeps running while the machine is suspended. The default is CLOCK_BOOTTIME.
 	BootTime func() time.Duration
+
+	// walIndexBytes, if set, replaces the budget that walindex.go derives, so that tests need few entries.
+	walIndexBytes int64
 }
 
 // PeerTransport names a protocol for Raft's messages. All other requests between nodes use gRPC.

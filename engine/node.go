@@ -78,6 +78,7 @@ type Node struct {
 	peerWatch    peers.Watch
 	retention    *reclaim.Retention
 	offloader    *reclaim.Offloader
+	indexBudget  *reclaim.IndexBudget
 	offloadLoop  *reclaim.Loop
 	backend      *backend.Backend
 	groups       *backend.Groups

@@ -247,7 +247,7 @@ func (n *Node) openLog() error {
 		SegmentBytes: n.cfg.WAL.SegmentBytes, SpareSegments: n.cfg.WAL.SpareSegments, Space: n.cfg.WAL.Space,
 		Salvage: n.peers != nil || n.cfg.WAL.Salvage, Notice: walNotices(n.events),
 		Progress:  func(done, total int64) { life.SetProgress("reading the log: %d of %d MB", done/1e6, total/1e6) },
-		HeadBytes: partition.ReplayBytes, HeadsBytesMax: n.memory.TailMax,
+		HeadBytes: partition.ReplayBytes, HeadsBytesMax: n.headsBytes(),
 		QueueBytesMax: n.cfg.reserves().InFlightBytes(),
 		WriteBytesMax: n.memory.Frame, OversizeBytesMax: entryBytesMax + pieceSlackBytes,
 	})
@@ -315,6 +315,7 @@ func (n *Node) batchBytesMax() int64 {
 
 func (n *Node) openRaft() (err error) {
 	experiment, now, reserves := n.cfg.Experiment, n.cfg.Now, n.cfg.reserves()
+	n.indexBudget = reclaim.NewIndexBudget(n.log, n.walIndexBudget)
 	cfg := multiraft.Config{
 		Node: n.dir.Node, Log: n.raftLog(), Listener: n.events, TailBytes: n.memory.TailMax,
 		Tick: n.cfg.Timeouts.tick(), Poll: experiment.PollInterval(), Clock: n.cfg.BootTime,
@@ -331,6 +332,7 @@ func (n *Node) openRaft() (err error) {
 		// An entry exceeds a segment only if it is a compacted batch, or if its leader has larger segments.
 		EntryBytesMax: int(min(entryBytesMax, n.log.RecordBytesMax())), AdmitOversize: n.admitOversize,
 		DrainBytesMax: reserves.DrainBytes(), QueueBytesMax: reserves.QueueBytes(),
+		EntryRate: n.indexBudget.EntryRate, RefusesEntries: n.indexBudget.Refuses,
 		NowMS:                 func() int64 { return now().UnixMilli() },
 		CatchUpBytesPerSecond: max(0, n.cfg.Limits.CatchUpBytesPerSecond), Scheduler: n.disk,
 	}
@@ -398,10 +400,13 @@ func (n *Node) register() error {
 }
 
 func (n *Node) openReplicas() (err error) {
+	n.newOffloader()
+	replay := n.offloader.BeginReplay()
 	cfg := hosting.Config{
 		Node: n.dir.Node, Storage: n.storage, Raft: n.raft, Variant: n.variant,
 		OnDamage: n.repairer.Report, CloseGroup: n.raft.CloseGroup,
-		Producers: partition.NewProducerBudget(n.memory.Producers),
+		Producers:  partition.NewProducerBudget(n.memory.Producers),
+		StartOrder: n.startOrder(), OnReplay: replay.Offload,
 	}
 	if n.dir.Meta().Leases {
 		cfg.VotePromise = leasePromise
@@ -413,12 +418,16 @@ func (n *Node) openReplicas() (err error) {
 		Life: n.life, Meta: n.meta, Raft: n.raft, Storage: n.storage, Replicas: n.replicas, Client: n.client(),
 		Backup: n.cfg.Backup, Wake: n.wake.reconciler, Log: n.logger,
 	})
-	if err == nil {
-		n.onClose(n.reconciler.Close)
-		n.repairer.Start()
-		n.onClose(n.repairer.Close)
+	if err != nil {
+		return err
 	}
-	return err
+	n.onClose(n.reconciler.Close)
+	n.repairer.Start()
+	n.onClose(n.repairer.Close)
+	if err := replay.End(context.Background()); err != nil {
+		n.logger.Warn("could not offload the WAL's entries during the start; will retry", "err", err)
+	}
+	return nil
 }
 
 // startLoops starts the background control loops. A single-node cluster skips the loops that deal with other nodes.

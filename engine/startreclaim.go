@@ -52,7 +52,7 @@ func (n *Node) startRetention() {
 	n.retention.Workers = reclaimWorkers
 	n.retention.Reserve = n.reserve
 	n.onClose(lifecycle.Every(n.cfg.Limits.RetentionEvery, func(ctx context.Context) {
-		if n.peers != nil && n.log.Full() {
+		if n.peers != nil && (n.log.Full() || n.indexBudget.Refuses()) {
 			for _, peer := range n.meta.OtherNodes() {
 				n.adoptLogStarts(ctx, peer)
 			}
@@ -104,7 +104,7 @@ func (n *Node) startCleaner() {
 	})
 	n.onClose(lifecycle.Every(every, n.cleaner.Clean).Close)
 	n.onClose(lifecycle.Every(every, func(ctx context.Context) {
-		if n.peers != nil && log.Full() {
+		if n.peers != nil && (log.Full() || n.indexBudget.Refuses()) {
 			n.adoptObsolete(ctx)
 		}
 		n.sweeper.Sweep(ctx)
@@ -185,8 +185,8 @@ func (n *Node) adoptLogStarts(ctx context.Context, peer ids.NodeID) {
 	}
 }
 
-// startOffloader starts the goroutine that moves old data out of the WAL to keep the WAL within its size budget.
-func (n *Node) startOffloader() {
+// newOffloader creates the components that move old data out of the WAL. The replay of the replicas already needs them.
+func (n *Node) newOffloader() {
 	n.storage.Shared.SettleTime = settleTime
 	node := reclaimNode{n.life, n.dir, n.meta, n.cfg.WAL.SegmentBytes}
 	lowOnSpace := func() bool { return !node.hasRoom(datadir.WALDir, n.cfg.reserves().LowSpaceBytes()) }
@@ -195,7 +195,7 @@ func (n *Node) startOffloader() {
 	shares := n.cfg.WAL.SharedBatchBytes < n.cfg.WAL.SegmentBytes
 	n.offloader = reclaim.NewOffloader(reclaim.Config{
 		WAL: n.log, SegmentBytes: n.cfg.WAL.SegmentBytes, BudgetBytes: n.cfg.WAL.BudgetBytes, Replicas: n.replicas,
-		CompactMetadata: n.meta.Compact, Reserve: n.reserve, ImageBytesMax: n.memory.SegmentCopy,
+		CompactMetadata: n.meta.Compact, Reserve: n.reserve, ImageBytesMax: n.memory.SegmentCopy, Index: n.indexBudget,
 
 		Shared:     n.storage.Shared,
 		MayShare:   func() bool { return shares && node.meta.Image().Level() >= metadata.LevelShared },
@@ -207,6 +207,11 @@ func (n *Node) startOffloader() {
 		LowOnSpace: lowOnSpace, After: n.cfg.WAL.SortAfter, RunBytes: n.cfg.WAL.SharedBatchBytes,
 		BufferBytes: func() int64 { return n.memory.SortBytes(n.lastStateBytes.Load()) },
 	}
+}
+
+// startOffloader starts the goroutine that keeps the WAL within its budgets.
+func (n *Node) startOffloader() {
+	node := reclaimNode{n.life, n.dir, n.meta, n.cfg.WAL.SegmentBytes}
 	n.offloadLoop = reclaim.StartLoop(n.offloader, reclaim.LoopConfig{
 		Node: node, Every: n.cfg.WAL.MoveEvery, Wake: n.wake.offloader, Logger: n.logger,
 	})

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"math"
 	"runtime"
 	"time"
 
@@ -77,6 +78,12 @@ type Config struct {
 	// QueueBytesMax is the size of the appends in flight from which workers accept no entries; see logqueue.go.
 	// It needs DrainBytesMax, and the log's queue should hold twice DrainBytesMax more. Zero means no limit.
 	QueueBytesMax int64
+	// EntryRate returns how many entries per second the workers may accept, or +Inf for no limit. Proposals and appends
+	// wait for their turn. EntryRate needs DrainBytesMax, must not block, and may be nil.
+	EntryRate func() float64
+	// RefusesEntries reports whether the log can take no further entries for a long time. All groups except the
+	// metadata group then behave as on a full disk. RefusesEntries must not block, and may be nil.
+	RefusesEntries func() bool
 	// SpareBytes returns how many more bytes may be appended on a full disk, without using the space that is needed to
 	// free the disk. It is called only while the log is full, and must be safe for concurrent use. The default returns
 	// 0. See "Full disk" in the package documentation.
@@ -131,6 +138,12 @@ func (c *Config) setDefaults() {
 	if c.Clock == nil {
 		start := time.Now()
 		c.Clock = func() time.Duration { return time.Since(start) }
+	}
+	if c.EntryRate == nil {
+		c.EntryRate = func() float64 { return math.Inf(1) }
+	}
+	if c.RefusesEntries == nil {
+		c.RefusesEntries = func() bool { return false }
 	}
 	if c.NowMS == nil {
 		c.NowMS = func() int64 { return time.Now().UnixMilli() }

@@ -52,10 +52,12 @@ type worker struct {
 	trimming   bool         // free the reusable slices after this iteration; see TrimMemory
 	pollTicker *time.Ticker // nil unless the worker polls
 	counts     counters
+	pace       entryPace
+	refusing   bool // the result of Config.RefusesEntries for this iteration
 
 	// These fields hold the work that exceeded Config.DrainBytesMax and is deferred to the next loop iteration.
 	deferred  []*Group  // groups that still have queued proposals
-	behind    bool      // the result of logIsBehind for this iteration
+	behind    bool      // the result of mustRest or logIsBehind for this iteration
 	unstepped []message // unprocessed peer messages, which are older than the messages in the mailbox
 
 	virtualTime int64 // see fairturns.go
@@ -92,6 +94,7 @@ func (w *worker) run(n int) {
 		w.pollTicker = time.NewTicker(every)
 		defer w.pollTicker.Stop()
 	}
+	defer w.pace.close()
 	for {
 		w.await()
 		w.drain(&w.in)
@@ -143,7 +146,8 @@ func (w *worker) drain(in *inbox) {
 		f()
 	}
 	wasBehind, contended := w.behind, len(w.deferred) > 0
-	if w.behind = w.logIsBehind(); w.behind {
+	w.behind, w.refusing = w.mustRest() || w.logIsBehind(), w.m.cfg.RefusesEntries()
+	if w.behind {
 		w.out.Proposed = w.out.ProposeMax
 		w.stepControl(in)
 	} else {
@@ -226,6 +230,7 @@ func (w *worker) stepMessage(g *Group, m *raftpb.Message) (size int64) {
 	case m.Type == raftpb.MsgUnreachable:
 		g.rep.Unreachable(ids.ReplicaID(m.From))
 	case w.out.Full && m.Type == raftpb.MsgApp && !w.reserves.Follow(g.reserveUser(), size),
+		len(m.Entries) > 0 && m.Type == raftpb.MsgApp && w.refusesEntries(g),
 		largest > w.m.cfg.EntryBytesMax && !w.m.cfg.AdmitOversize(largest):
 		// There is no space for the entries, so drop the message. The leader resends them later. Heartbeats still
 		// get a response.
@@ -274,7 +279,7 @@ func (w *worker) processGroup(g *Group, now int64) {
 		g.waiting = g.waiting[:0]
 	}
 	full, proposed := w.out.Full, w.out.Proposed
-	w.out.Full = full && !(g.spec.Essential && w.reserves.HasEssentialSpace())
+	w.out.Full = full && !(g.spec.Essential && w.reserves.HasEssentialSpace()) || w.refusesEntries(g)
 	err := g.rep.Process(now, &w.out)
 	w.out.Full = full
 	w.noteTurn(g, w.out.Proposed-proposed)

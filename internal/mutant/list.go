@@ -171,6 +171,9 @@ var (
 	NoCleaningReserve = reclaim.bug("no-cleaning-reserve") // the WAL holds nothing back for compaction
 	NeverMove         = reclaim.bug("never-move")          // records stay, however many hollow entries follow them
 	NoAdoption        = reclaim.bug("no-adoption")         // a full follower frees only what it knows to be obsolete
+	NoIndexBudget     = reclaim.bug("no-index-budget")     // only the WAL's size makes the offloader work
+	NoIndexThrottle   = reclaim.bug("no-index-throttle")   // producers add entries however far the offloader is behind
+	NoReplayOffload   = reclaim.bug("no-replay-offload")   // a start holds all entries of the WAL in memory at once
 	KeepShared        = reclaim.bug("keep-shared")         // shared segments are not erased
 	ForgetErasure     = reclaim.bug("forget-erasure")      // a restart forgets that an erasure is due
 )

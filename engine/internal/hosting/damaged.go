@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 
 	"dyno/engine/ids"
@@ -207,9 +208,10 @@ const remainsReadBytes = 4 << 20
 
 // heads returns the function that supplies a group's committed entries to the state machine while the group opens. If
 // an entry is among the given remains, the function returns that damaged entry.
-func (m *Manager) heads(g ids.GroupID, remains []wal.Record) func(lo, hi ids.LogIndex) []wal.Record {
-	log := m.cfg.Storage.WAL
+func (m *Manager) heads(opening *Replica, remains []wal.Record) func(lo, hi ids.LogIndex) []wal.Record {
+	log, g := m.cfg.Storage.WAL, opening.group
 	return func(lo, hi ids.LogIndex) []wal.Record {
+		m.cfg.OnReplay(opening, false)
 		for i, r := range remains {
 			if r.Index == uint64(lo) {
 				return remains[i : i+1]
@@ -217,6 +219,12 @@ func (m *Manager) heads(g ids.GroupID, remains []wal.Record) func(lo, hi ids.Log
 				list, _ := log.Read(uint64(g), uint64(lo), min(r.Index, uint64(hi)), remainsReadBytes)
 				return list
 			}
+		}
+		if list := log.Heads(uint64(g), uint64(lo), uint64(hi)); len(list) > 0 {
+			return list
+		}
+		if at := slices.Index(m.cfg.StartOrder, uint64(g)); at >= 0 {
+			log.LoadHeads(uint64(lo), m.cfg.StartOrder[at:])
 		}
 		return log.Heads(uint64(g), uint64(lo), uint64(hi))
 	}

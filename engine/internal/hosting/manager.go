@@ -44,6 +44,12 @@ type Config struct {
 	OnDamage func(ids.GroupID, error)
 	// CloseGroup stops a Raft group and keeps its log. Only CloseDamaged and CloseReplica need it.
 	CloseGroup func(context.Context, ids.GroupID) error
+
+	// StartOrder lists the WAL streams in the order in which the node's start opens them; see wal.Log.LoadHeads.
+	StartOrder []uint64
+	// OnReplay, if set, is called while a replica opens: before each piece of its replay, when Replica.Group is still
+	// nil, and with done set at the end. It may move the applied entries to the replica's files.
+	OnReplay func(r *Replica, done bool)
 }
 
 // Spec describes a replica as the cluster metadata defines it.
@@ -93,6 +99,9 @@ func NewManager() *Manager {
 // Attach sets the configuration. It is called once, before the first Open.
 func (m *Manager) Attach(cfg Config) {
 	m.producers.Store(cfg.Producers)
+	if cfg.OnReplay == nil {
+		cfg.OnReplay = func(*Replica, bool) {}
+	}
 	m.cfg, m.damagedAtStart = cfg, map[ids.GroupID]wal.Run{}
 	for _, run := range slices.Backward(cfg.Storage.WAL.Damaged()) {
 		m.damagedAtStart[ids.GroupID(run.Stream)] = run
@@ -146,7 +155,7 @@ func (m *Manager) start(r *Replica, s *Spec) error {
 		Group: p.Group, Replica: p.On(m.cfg.Node), Members: Members(p.Replicas),
 		Conf: ConfSince(conf, p.Since), Since: p.Since, VotePromise: m.cfg.VotePromise, Sites: sites,
 		Cold: ColdLog{r.Files, p.Group}, Snapshots: snapshots{r}, Essential: IsInternal(s.Name),
-		Heads: m.heads(p.Group, remains), HeadBytes: partition.ReplayBytes, Unreadable: r.unreadable,
+		Heads: m.heads(r, remains), HeadBytes: partition.ReplayBytes, Unreadable: r.unreadable,
 		FreesSpace: func() bool { return r.Settings().Compact },
 	}
 	if spec.Since > 0 {
@@ -155,6 +164,7 @@ func (m *Manager) start(r *Replica, s *Spec) error {
 	if spec.Conf == nil {
 		spec.Members = Members(InitialMembers(p))
 	}
+	r.replayConf = spec.Conf
 	if r.Group, err = m.cfg.Raft.Open(spec, StateMachine{r}); err != nil {
 		r.ReleaseBudget()
 		return err
@@ -162,6 +172,7 @@ func (m *Manager) start(r *Replica, s *Spec) error {
 	r.Interceptor = m.cfg.Variant.Interceptor(r.Group)
 	r.SetMembers(p.Replicas)
 	r.Attach(r.Group)
+	m.cfg.OnReplay(r, true)
 	return nil
 }
 

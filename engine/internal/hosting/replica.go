@@ -1,6 +1,7 @@
 package hosting
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync/atomic"
@@ -43,6 +44,7 @@ type Replica struct {
 	removed atomic.Bool // set before any data is deleted, and before the replica is closed for a repair
 
 	group      ids.GroupID           // the id of Group, which may report damage before the field Group is set
+	replayConf *replica.Members      // the membership until Group is set; nil for the initial membership
 	closeCause atomic.Pointer[error] // see RequestClose
 
 	pendingStart   atomic.Pointer[command] // the command with the highest log start, until it is applied or has failed
@@ -77,7 +79,21 @@ func (r *Replica) Removed() bool { return r.removed.Load() }
 // a later log entry than the partition's state does, which is safe because both entries are committed.
 func (r *Replica) CheckpointState() []byte {
 	state := r.State()
+	if r.Group == nil { // the replay stops before a membership change
+		return cmp.Or(r.replayConf, &replica.Members{}).Pack(state)
+	}
 	return r.Group.Members().Pack(state)
+}
+
+// Stream returns the id of the replica's WAL stream.
+func (r *Replica) Stream() uint64 { return uint64(r.group) }
+
+// AppliedIndex returns the last applied entry. Unlike the Group's status, it also works in Config.OnReplay.
+func (r *Replica) AppliedIndex() ids.LogIndex {
+	if r.Group == nil {
+		return r.Applied()
+	}
+	return r.Group.Status().Applied
 }
 
 // Read implements kafka.Partition.

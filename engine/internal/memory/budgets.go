@@ -68,8 +68,7 @@ type Budgets struct {
 	// further batches, so this limit does not shrink with the buffers.
 	Proposals int64
 	// TailMax is the size of the cache while it borrows memory that the state does not use; see TailPercent. A follower
-	// whose next entry leaves the cache is fed from the disk, and then stays behind until the load falls. TailMax also
-	// limits the entry heads during the replay of the WAL, when the other buffers are still empty.
+	// whose next entry leaves the cache is fed from the disk, and then stays behind until the load falls.
 	TailMax int64
 
 	// Limits on memory that has no budget; see kafka.Config and partition.Cleaning.

@@ -116,7 +116,7 @@ func TestLargeNodesHaveFullBuffers(t *testing.T) {
 		Acks0Requests: 16 << 20, Fetch: 55 << 20, PeerQueue: 64 << 20, TailMax: 128 << 20, Connections: 10_000,
 		Decoders: math.MaxInt32, Slab: 256 << 10, Proposals: 64 << 20, Sort: 8 << 20, WALIndex: 16 << 20,
 		segmentBytes: 64 << 20,
-		PeerQueues: got.PeerQueues, SegmentCopy: got.SegmentCopy, Keys: got.Keys, Inflated: got.Inflated,
+		PeerQueues:   got.PeerQueues, SegmentCopy: got.SegmentCopy, Keys: got.Keys, Inflated: got.Inflated,
 	}
 	if got != want || min(got.PeerQueues, got.SegmentCopy, got.Keys, got.Inflated) < 1<<40 {
 		t.Errorf("without a limit: %+v", got)

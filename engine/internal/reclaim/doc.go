@@ -9,6 +9,13 @@
 // several workers. The deterministic simulation and the benchmark that counts operations can therefore run the same
 // code as a broker. In a broker, a Loop runs the rounds of the Offloader on its own goroutine.
 //
+// # The memory of the WAL's entries
+//
+// Each entry in the WAL takes memory in the WAL's index and in its partition's hot index, and time during a start. The
+// IndexBudget limits that memory: the Offloader acts on whichever budget is fuller, and seals a segment early if it has
+// too many entries. If a node starts with more entries than the budget allows, Replay offloads them while the replicas
+// open.
+//
 // # What a round of compaction rewrites
 //
 // docs/compaction.md says when a round is due. A round maps the keys of the uncleaned records, and then checks the
@@ -46,6 +53,6 @@
 //     is never used for copies.
 //   - An error from a replica that is being removed is ignored.
 //
-// Read next: offloader.go, offloadpass.go, offloadstage.go, retention.go, diskreserve.go, loop.go, cleaner.go,
-// sweeper.go, eraser.go.
+// Read next: offloader.go, offloadpass.go, offloadstage.go, offloadindex.go, retention.go, diskreserve.go, loop.go,
+// cleaner.go, sweeper.go, eraser.go.
 package reclaim

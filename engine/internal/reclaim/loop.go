@@ -76,6 +76,7 @@ func (l *Loop) run(ctx context.Context) {
 	l.offloader.inLoop = true
 	defer func() {
 		l.offloader.inLoop = false
+		l.offloader.cfg.Index.noteStopped()
 		_ = l.offloader.awaitCollect() // the next start tries again
 	}()
 	timer := time.NewTimer(l.cfg.Every)
@@ -84,6 +85,7 @@ func (l *Loop) run(ctx context.Context) {
 		select {
 		case <-timer.C:
 		case <-l.cfg.Wake:
+		case <-l.offloader.cfg.Index.dueSignal():
 		case <-ctx.Done():
 			return
 		}
@@ -142,7 +144,7 @@ func (l *Loop) needsRestart(err error) bool {
 // threshold in the meantime, but it is at least cfg.Every. An idle node checks once a second. A node with a full disk
 // always has work, so it uses the shortest delay.
 func (l *Loop) pause() time.Duration {
-	if l.offloader.cfg.WAL.Full() {
+	if l.offloader.cfg.WAL.Full() || l.offloader.cfg.Index.due() {
 		return l.cfg.Every
 	}
 	room := max(0, -l.offloader.excess())

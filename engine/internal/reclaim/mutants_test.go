@@ -45,3 +45,13 @@ func TestMutantsPowerCut(t *testing.T) {
 		}
 	}
 }
+
+func TestMutantsReplayMemory(t *testing.T) {
+	disk := crowdedWAL(t)
+	must(t, mutant.Set("no-replay-offload"))
+	why := caught(t, func(t testing.TB) { checkReplayMemory(t, disk) })
+	must(t, mutant.Set(""))
+	if why == "" {
+		t.Error("the test does not detect no-replay-offload")
+	}
+}

@@ -34,6 +34,8 @@ type Config struct {
 	SegmentBytes int64 // the size of a WAL segment
 	BudgetBytes  int64 // the size that the WAL should not exceed; if 0, Round offloads every sealed segment
 	Replicas     Replicas
+	// Index limits the memory for the WAL's entries. It may be nil.
+	Index *IndexBudget
 	// CompactMetadata writes a snapshot of the metadata, and then truncates the entries that the snapshot covers from
 	// the WAL. It may be nil if the WAL has no stream for the metadata group.
 	CompactMetadata func() error
@@ -62,7 +64,8 @@ type Config struct {
 
 // Offloader keeps the WAL within its size budget by moving entries to partition files, and frees the space of deleted
 // records in shared segments. It starts offloading when the WAL has reached three quarters of the budget, because the
-// WAL throttles producers once it exceeds the budget. The type named pass describes the steps.
+// WAL throttles producers once it exceeds the budget. It also keeps the WAL's entries within their IndexBudget. The
+// type named pass describes the steps.
 //
 // Any goroutine may call Stats. Only one goroutine at a time may call the other methods.
 type Offloader struct {
@@ -80,10 +83,11 @@ type Offloader struct {
 
 	// Pinned bytes cannot be moved to partition files, because they belong to damaged replicas or are not visible to
 	// consumers yet.
-	roundPinned  int64     // bytes found in this round that cannot be offloaded
-	pinned       int64     // the same count for the last complete pass; exempt from the size budget
-	pinnedAt     time.Time // when the pinned field was last set
-	damagedCount int64     // the number of damaged replicas at the last check
+	roundPinned      int64     // bytes found in this round that cannot be offloaded
+	roundPinnedIndex int64     // the cost of those entries for the IndexBudget
+	pinned           int64     // the same count for the last complete pass; exempt from the size budget
+	pinnedAt         time.Time // when the pinned field was last set
+	damagedCount     int64     // the number of damaged replicas at the last check
 
 	live      uint64    // the last segment that still had live entries after offloading
 	liveSince time.Time // when the segment in the live field was first found in that state
@@ -107,10 +111,11 @@ type Stats struct {
 }
 
 const (
-	pinnedRecheck = 5 * time.Minute  // interval for recounting the bytes that cannot be offloaded
-	liveMax       = time.Second      // how long an offloaded segment may keep live entries before Round fails
-	imageKeep     = 10 * time.Second // how long the segment cache (wal.Image) is kept after its last use
-	thoroughEvery = 10 * time.Minute // the longest interval between two calls of store.Shared.Collect(true)
+	pinnedRecheck   = 5 * time.Minute  // interval for recounting the bytes that cannot be offloaded
+	refusingRecheck = 30 * time.Second // replaces pinnedRecheck while the IndexBudget refuses entries
+	liveMax         = time.Second      // how long an offloaded segment may keep live entries before Round fails
+	imageKeep       = 10 * time.Second // how long the segment cache (wal.Image) is kept after its last use
+	thoroughEvery   = 10 * time.Minute // the longest interval between two calls of store.Shared.Collect(true)
 
 	// Offloading a series of segments (a pass) costs a few syncs, plus one or two syncs per partition. To amortize the
 	// syncs, a pass covers at least passSegmentsMin segments and at least passStreamBytes per stream, if the WAL's size
@@ -171,7 +176,7 @@ func (o *Offloader) headroom() int64 {
 }
 
 // Round frees the space of deleted records in shared segments, and offloads WAL segments until the WAL is well within
-// its size budget and the disk is not full. It offloads each existing segment at most once. Otherwise it might never
+// its budgets and the disk is not full. It offloads each existing segment at most once. Otherwise it might never
 // return, because entries that cannot go to partition files are only rewritten to the end of the WAL. If ctx is
 // cancelled, Round finishes the current segment and returns replica.ErrStopped.
 func (o *Offloader) Round(ctx context.Context) error {
@@ -179,20 +184,19 @@ func (o *Offloader) Round(ctx context.Context) error {
 		r.turn.Lock()
 		defer r.turn.Unlock()
 	}
-	log := o.cfg.WAL
-	o.roundPinned = 0
-	if n := o.cfg.Replicas.DamagedCount(); n != o.damagedCount || time.Since(o.pinnedAt) > pinnedRecheck {
-		o.damagedCount, o.pinned = n, 0
-	}
-	log.SetLimit(o.cfg.BudgetBytes + o.pinned)
+	o.recountPinned()
+	o.cfg.WAL.SetLimit(o.cfg.BudgetBytes + o.pinned)
 	o.cfg.Reserve.restore()
 	collectErr := errors.Join(o.freeExpired(), o.collect(ctx))
-	for left := int(log.Size()/o.cfg.SegmentBytes) + 2; o.excess() > 0 || log.Full() || o.draining(); {
+	progress := false
+	defer func() { o.cfg.Index.noteProgress(progress) }()
+	for left := int(o.cfg.WAL.Size()/o.cfg.SegmentBytes) + 2; o.needsSpace() || o.cfg.Index.due(); {
 		if left <= 0 && o.roundPinned == 0 {
 			break // leave the segments written during this round to the next round
 		}
 		if left <= 0 {
 			o.pinned, o.pinnedAt = o.roundPinned, time.Now()
+			o.cfg.Index.setPinned(o.roundPinnedIndex)
 			return errors.Join(collectErr, fmt.Errorf(
 				"cannot offload %d MB of the WAL: the entries belong to damaged replicas or have not reached "+
 					"another site", o.pinned>>20))
@@ -200,19 +204,36 @@ func (o *Offloader) Round(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return replica.ErrStopped
 		}
+		sealErr := o.sealIfCrowded()
 		segments := o.nextSegments(left)
 		if len(segments) == 0 {
-			break
+			return errors.Join(collectErr, sealErr)
 		}
 		p := o.newPass(segments)
 		left -= len(p.segments)
-		if released, err := o.empty(ctx, p); err != nil || !released {
+		released, err := o.empty(ctx, p)
+		progress = released && !o.failed && o.roundPinned == 0
+		if err != nil || !released {
 			return errors.Join(collectErr, err)
 		}
+		o.cfg.Index.noteProgress(progress)
 		collectErr = cmp.Or(collectErr, o.collect(ctx))
 	}
 	return collectErr
 }
+
+// recountPinned begins the count of a round, and ends the exemption of the pinned entries if they may be free by now.
+func (o *Offloader) recountPinned() {
+	o.roundPinned, o.roundPinnedIndex = 0, 0
+	age, damaged := time.Since(o.pinnedAt), o.cfg.Replicas.DamagedCount()
+	if damaged != o.damagedCount || age > pinnedRecheck || age > refusingRecheck && o.cfg.Index.Refuses() {
+		o.damagedCount, o.pinned = damaged, 0
+		o.cfg.Index.setPinned(0)
+	}
+}
+
+// needsSpace reports whether segments must leave the WAL for any reason other than the IndexBudget.
+func (o *Offloader) needsSpace() bool { return o.excess() > 0 || o.cfg.WAL.Full() || o.draining() }
 
 // draining reports whether the Eraser waits for the release of a segment. It is safe for concurrent use.
 func (o *Offloader) draining() bool {
@@ -226,13 +247,18 @@ func (o *Offloader) nextSegments(limit int) (segments []wal.SegmentInfo) {
 		limit = 1
 	}
 	needed, allowed := o.excess(), 2*o.headroom()
-	var bytes, wanted int64
+	var bytes, wanted, indexNeeded int64
+	if o.cfg.Index.due() {
+		indexNeeded = o.cfg.Index.above(offloadTo)
+	}
 	for seq := uint64(0); len(segments) < min(limit, passSegmentsMax); {
 		seg, ok := o.cfg.WAL.Next(seq)
-		if !ok || len(segments) > 0 && bytes >= needed && (bytes >= wanted || bytes+seg.Bytes > allowed) {
+		enough := bytes >= needed && indexNeeded <= 0 && (bytes >= wanted || bytes+seg.Bytes > allowed)
+		if !ok || len(segments) > 0 && enough {
 			break
 		}
 		segments, seq, bytes = append(segments, seg), seg.Seq, bytes+seg.Bytes
+		indexNeeded -= segmentCost(&seg)
 		wanted = max(wanted, passSegmentsMin*o.cfg.SegmentBytes, int64(len(seg.Runs))*passStreamBytes)
 	}
 	return segments
@@ -245,7 +271,7 @@ func (o *Offloader) empty(ctx context.Context, p *pass) (released bool, err erro
 	}
 	last := p.lastSeq()
 	o.failed = err != nil
-	if hosting.IsDiskFull(err) && o.emptyWithoutRoom(ctx, p.segments[0]) == nil {
+	if hosting.IsDiskFull(err) && o.needsSpace() && o.emptyWithoutRoom(ctx, p.segments[0]) == nil {
 		err, last = nil, p.segments[0].Seq
 	}
 	if err != nil {
@@ -270,9 +296,9 @@ func (o *Offloader) emptyWithoutRoom(ctx context.Context, seg wal.SegmentInfo) e
 		return nil
 	}
 	return o.cfg.Reserve.use(func() error {
-		pinned := o.roundPinned
+		pinned, pinnedIndex := o.roundPinned, o.roundPinnedIndex
 		p := o.newPass([]wal.SegmentInfo{seg})
-		o.roundPinned, p.shareAll = pinned, true
+		o.roundPinned, o.roundPinnedIndex, p.shareAll = pinned, pinnedIndex, true
 		if !o.reserves().MayShare(p.stayingBytes(), log.Room()) {
 			return wal.ErrDiskFull
 		}

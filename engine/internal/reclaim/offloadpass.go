@@ -70,6 +70,7 @@ func (o *Offloader) newPass(segments []wal.SegmentInfo) *pass {
 			if ids.GroupID(run.Stream) != ids.MetadataGroup &&
 				(j == nil || j.replica.Shown() < ids.LogIndex(run.Last)) {
 				o.roundPinned += run.Bytes
+				o.roundPinnedIndex += runCost(run)
 			}
 		}
 		if o.roundPinned > before {
@@ -132,7 +133,7 @@ func (p *pass) finishGroup(group []*job) {
 		}
 		r.FileLock.Lock()
 		defer r.FileLock.Unlock()
-		if j.err = p.stage(r, j.last, 0); j.err != nil {
+		if j.err = p.stage(r, j.last, segmentRange{}); j.err != nil {
 			j.err = errors.Join(j.err, r.Files.Discard())
 		} else if r.Files.Staged().Index != r.Files.Last() {
 			due, logs, states = append(due, j), append(logs, r.Files), append(states, r.CheckpointState())
@@ -165,7 +166,7 @@ func (p *pass) stayingBytes() (bytes int64) {
 const syncsPerWorker = 16
 
 func (p *pass) syncWorkers() int {
-	if p.cfg.Workers <= 1 || p.excess() <= p.headroom()/2 {
+	if p.cfg.Workers <= 1 || p.excess() <= p.headroom()/2 && !p.cfg.Index.throttles() {
 		return p.cfg.Workers
 	}
 	return p.cfg.Workers * syncsPerWorker
@@ -247,9 +248,9 @@ func (p *pass) stageSegment(seg *wal.SegmentInfo, parts []part) {
 		pt := parts[i]
 		pt.last = max(pt.last, pt.through)
 		pt.try(func() error {
-			source := uint64(0)
+			var source segmentRange
 			if pt.refer {
-				source = seg.Seq
+				source = segmentRange{seg.Seq, seg.Seq}
 			}
 			err := p.stage(pt.replica, pt.through, source)
 			if err == nil && (pt.eager || pt.replica.Files.HasFilled()) { // a checkpoint closes the files

@@ -19,6 +19,14 @@ import (
 // readBytes is how many bytes of entries are read from the WAL at a time.
 const readBytes = 1 << 20
 
+// stageEntriesMax is how many entries are staged at a time. Each of them takes about 200 bytes of memory meanwhile.
+const stageEntriesMax = 1024
+
+// segmentRange is a range of shared WAL segments, with both ends. The zero value has no segment.
+type segmentRange struct{ first, last uint64 }
+
+func (s segmentRange) has(seq uint64) bool { return s.first <= seq && seq <= s.last }
+
 // withFiles calls the callback under the replica's file lock. On an error, it discards uncheckpointed entries.
 func withFiles(r *hosting.Replica, step func() error) error {
 	r.FileLock.Lock()
@@ -31,12 +39,11 @@ func withFiles(r *hosting.Replica, step func() error) error {
 
 // offloadable returns the last entry that may be written to the partition's files. The entry must be applied and
 // visible to consumers, because a restarted replica lets consumers read everything in its files.
-func offloadable(r *hosting.Replica) ids.LogIndex { return min(r.Group.Status().Applied, r.Shown()) }
+func offloadable(r *hosting.Replica) ids.LogIndex { return min(r.AppliedIndex(), r.Shown()) }
 
 // stage appends the applied, consumer-visible entries of r up to the given index to its files, without a checkpoint.
-// Batches in the WAL segment whose number is in the argument shared are stored as references, and all other entries are
-// copied. If that number is 0, all entries are copied.
-func (o *Offloader) stage(r *hosting.Replica, last ids.LogIndex, shared uint64) error {
+// Batches in the given shared segments are stored as references, and all other entries are copied.
+func (o *Offloader) stage(r *hosting.Replica, last ids.LogIndex, shared segmentRange) error {
 	if err := o.skipExpired(r); err != nil {
 		return fmt.Errorf("cannot skip expired entries: %w", err)
 	}
@@ -45,13 +52,25 @@ func (o *Offloader) stage(r *hosting.Replica, last ids.LogIndex, shared uint64) 
 	if next > last {
 		return nil
 	}
-	refs, err := o.references(r, next, last, shared)
-	if err != nil {
-		return err
-	}
 	var obsolete *partition.Obsolete
 	if g := r.Generation(); g.Horizon > 0 && g.First <= r.Shown() && r.CleansInSteps() {
 		obsolete = r.Obsolete()
+	}
+	for ; next <= last; next += stageEntriesMax {
+		if err := o.stageRange(r, next, min(last, next+stageEntriesMax-1), shared, obsolete); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// stageRange stages the entries [next, last]; see stage and copyEntries.
+func (o *Offloader) stageRange(
+	r *hosting.Replica, next, last ids.LogIndex, shared segmentRange, obsolete *partition.Obsolete,
+) error {
+	refs, err := o.references(r, next, last, shared)
+	if err != nil {
+		return err
 	}
 	for len(refs) > 0 {
 		n := 1
@@ -72,20 +91,20 @@ func (o *Offloader) stage(r *hosting.Replica, last ids.LogIndex, shared uint64) 
 	return o.copyEntries(r, next, last, obsolete)
 }
 
-// references returns a reference for each batch among the entries [first, last] that is in the shared segment. It does
+// references returns a reference for each batch among the entries [first, last] that is in a shared segment. It does
 // not read the disk, because the WAL keeps each entry's position in memory, and the partition keeps each batch's
 // offsets and timestamp in memory.
-func (o *Offloader) references(r *hosting.Replica, first, last ids.LogIndex, shared uint64) ([]store.Ref, error) {
-	if shared == 0 {
+func (o *Offloader) references(r *hosting.Replica, first, last ids.LogIndex, shared segmentRange) ([]store.Ref, error) {
+	if shared == (segmentRange{}) {
 		return nil, nil
 	}
-	places, err := o.cfg.WAL.Places(uint64(r.Group.ID()), uint64(first), uint64(last)+1)
+	places, err := o.cfg.WAL.Places(r.Stream(), uint64(first), uint64(last)+1)
 	if err != nil {
 		return nil, fmt.Errorf("cannot locate WAL entries from index %d: %w", first, err)
 	}
-	var refs []store.Ref
+	refs := make([]store.Ref, 0, len(places))
 	for _, b := range r.HotBatches(first, first+ids.LogIndex(len(places))-1) {
-		if at := places[b.Index-first]; at.Segment == shared && at.Bytes == b.Bytes {
+		if at := places[b.Index-first]; shared.has(at.Segment) && at.Bytes == b.Bytes {
 			refs = append(refs, store.Ref{Place: at, Base: b.Base, End: b.End, MaxTimestampMS: b.MaxTimestampMS})
 		}
 	}
@@ -97,7 +116,7 @@ func (o *Offloader) references(r *hosting.Replica, first, last ids.LogIndex, sha
 // obsolete is not nil, the entries that it covers are made hollow instead of being copied.
 func (o *Offloader) copyEntries(r *hosting.Replica, first, last ids.LogIndex, obsolete *partition.Obsolete) error {
 	for first <= last {
-		list, err := o.image.Read(uint64(r.Group.ID()), uint64(first), uint64(last)+1, readBytes)
+		list, err := o.image.Read(r.Stream(), uint64(first), uint64(last)+1, readBytes)
 		if damage, ok := errors.AsType[*wal.DamageError](err); ok && !o.cfg.WAL.Permanent(err) {
 			r.ReportDamage(err)
 			return fmt.Errorf("%w: %w", errUnreadable, err)
@@ -141,7 +160,7 @@ var errUnreadable = errors.New("cannot read WAL entries")
 // need it. Its effect is then part of the next checkpoint's state, and an empty entry takes its place.
 func (o *Offloader) copyDamaged(r *hosting.Replica, index ids.LogIndex, damage error) error {
 	defer r.ReportDamage(damage)
-	term, err := o.cfg.WAL.Term(uint64(r.Group.ID()), uint64(index))
+	term, err := o.cfg.WAL.Term(r.Stream(), uint64(index))
 	if err != nil {
 		return err
 	}
@@ -150,7 +169,7 @@ func (o *Offloader) copyDamaged(r *hosting.Replica, index ids.LogIndex, damage e
 		return r.Files.AppendDamaged([]store.Ref{{Place: at, Base: b.Base, End: b.End,
 			MaxTimestampMS: b.MaxTimestampMS}})
 	}
-	if len(r.Nodes()) > 1 {
+	if r.Group == nil || len(r.Nodes()) > 1 { // a replica that is opening does not know its nodes
 		return damage
 	}
 	return r.Files.Append([]store.Entry{{Index: index, Term: ids.Term(term)}})
@@ -167,7 +186,7 @@ func (o *Offloader) skipExpired(r *hosting.Replica) error {
 	if !ok || end <= staged.End || last <= staged.Index || last > offloadable(r) {
 		return nil
 	}
-	term, err := o.cfg.WAL.Term(uint64(r.Group.ID()), uint64(last))
+	term, err := o.cfg.WAL.Term(r.Stream(), uint64(last))
 	if err != nil {
 		return err
 	}
@@ -186,7 +205,7 @@ func (o *Offloader) skipExpired(r *hosting.Replica) error {
 // finish makes the entries up to the given index durable in the partition's files. It first copies any entries that are
 // missing from the files, for example because a failure on another goroutine has discarded them.
 func (o *Offloader) finish(r *hosting.Replica, last ids.LogIndex) error {
-	if err := o.stage(r, last, 0); err != nil {
+	if err := o.stage(r, last, segmentRange{}); err != nil {
 		return err
 	}
 	return checkpoint(r)

@@ -158,7 +158,7 @@ func TestRetentionDuringPass(t *testing.T) {
 	must(t, f.emptyAll(t))
 	f.fillTurns(20, largeBatch)
 	last := r.Group.Status().Applied
-	must(t, withFiles(r, func() error { return f.offloader.stage(r, last, 0) }))
+	must(t, withFiles(r, func() error { return f.offloader.stage(r, last, segmentRange{}) }))
 	_, err := r.DeleteRecords(t.Context(), 20)
 	must(t, errors.Join(err, f.retention.Enforce(t.Context(), r)))
 	if r.Files.Start() != 20 || r.Files.Last() != last {

@@ -47,7 +47,8 @@ func Start(t testing.TB, fs vfs.FS, segmentBytes int64) *Node {
 	n := &Node{Manager: hosting.NewManager(), t: t}
 	n.must(fs.MkdirAll(FilesDir))
 	n.must(fs.SyncDir("."))
-	log, err := wal.Open(wal.Options{FS: fs, Dir: WALDir, SegmentBytes: segmentBytes, SpareSegments: 1})
+	log, err := wal.Open(wal.Options{FS: fs, Dir: WALDir, SegmentBytes: segmentBytes, SpareSegments: 1,
+		HeadBytes: partition.ReplayBytes})
 	n.must(err)
 	n.Storage = &hosting.Storage{WAL: log, FS: fs, Dir: FilesDir, Logger: slog.New(slog.DiscardHandler)}
 	n.Storage.Shared, err = store.NewShared(log, fs, FilesDir)
