@@ -3,6 +3,7 @@ package wal
 import (
 	"time"
 
+	"dyno/internal/indexcache"
 	"dyno/internal/iosched"
 	"dyno/wal/vfs"
 )
@@ -130,6 +131,8 @@ type Options struct {
 	// Scheduler paces the log's background work, and all reads through a View. Default: a scheduler that paces only
 	// the zero-filling.
 	Scheduler *iosched.Scheduler
+	// Indexes caches what readers need of the tables of sorted segments. If it is nil, the log gets its own cache.
+	Indexes *indexcache.Cache
 	// Notice, if set, is called for rare events such as a stalled sync, a full disk or corruption. It must not block.
 	Notice func(Notice)
 	// Progress, if set, receives the number of bytes that Open has read so far and the total number to read. It is

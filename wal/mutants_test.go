@@ -198,3 +198,11 @@ func TestMutantsSortRaces(t *testing.T) {
 		}
 	}
 }
+
+func TestMutantsNoDirectory(t *testing.T) {
+	defer mutant.Set("")
+	must(t, mutant.Set("no-directory"))
+	if tableReadsAreBounded(t) == nil {
+		t.Error("the scenario passes without the directory")
+	}
+}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dyno/internal/diskreserve"
+	"dyno/internal/indexcache"
 	"dyno/internal/iosched"
 	"dyno/wal/vfs"
 )
@@ -36,6 +37,9 @@ func (o *Options) setDefaults() {
 	o.overlapBytesMin = cmp.Or(o.overlapBytesMin, overlapBytesMin)
 	if o.Scheduler == nil {
 		o.Scheduler = iosched.New(iosched.Limits{})
+	}
+	if o.Indexes == nil {
+		o.Indexes = indexcache.New(indexesBytesDefault)
 	}
 	if o.Notice == nil {
 		o.Notice = func(Notice) {}

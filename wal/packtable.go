@@ -149,7 +149,14 @@ func openPacked(r *sharedReader, key segKey) (*packedFile, error) {
 	if err != nil {
 		return nil, err
 	}
-	p.decodeBlocks(head, size)
+	p.blocks = decodeBlocks(head[packHeaderBytes:], int64(len(head)))
+	tableEnd := int64(len(head))
+	if len(p.blocks) > 0 {
+		tableEnd = p.blocks[len(p.blocks)-1].rows.end()
+	}
+	table := pageCeil(tableEnd + sortTrailerBytes)
+	p.copyAt, p.data = max(0, size-table), Extent{table, max(0, size-2*table)}
+	p.cacheDirectory(head)
 	return p, nil
 }
 
@@ -203,18 +210,18 @@ func (p *packedFile) readSecondHead(size int64) ([]byte, error) {
 	return p.readHead(pos, first, err, size)
 }
 
-func (p *packedFile) decodeBlocks(head []byte, size int64) {
-	p.blocks = make([]sortBlock, 0, len(head)/sortBlockBytes)
-	rowsAt := int64(len(head))
-	for b := range slices.Chunk(head[packHeaderBytes:], sortBlockBytes) {
+// decodeBlocks decodes consecutive blocks, the first of which has its rows at the given position. The result is not
+// nil.
+func decodeBlocks(encoded []byte, rowsAt int64) []sortBlock {
+	blocks := make([]sortBlock, 0, len(encoded)/sortBlockBytes)
+	for b := range slices.Chunk(encoded, sortBlockBytes) {
 		field := func(at int) int64 { return int64(binary.LittleEndian.Uint32(b[at:])) }
 		rows := Extent{rowsAt, field(16) * packRowBytes}
 		owner := binary.LittleEndian.Uint64(b)
-		p.blocks = append(p.blocks, sortBlock{owner, field(8), field(12), rows, uint32(field(20))})
+		blocks = append(blocks, sortBlock{owner, field(8), field(12), rows, uint32(field(20))})
 		rowsAt = rows.end()
 	}
-	table := pageCeil(rowsAt + sortTrailerBytes)
-	p.copyAt, p.data = max(0, size-table), Extent{table, max(0, size-2*table)}
+	return blocks
 }
 
 // readBlocks returns the rows of consecutive blocks, in the order of the file. If the first copy of a block is damaged,
@@ -266,6 +273,16 @@ func (p *packedFile) rowsOf(owner uint64, extents []Extent) (packTable, error) {
 	return p.readBlocks(p.blocks[from:to])
 }
 
+// translateOwn is like translate, but returns false unless the owner's rows can be read and have all extents.
+func (p *packedFile) translateOwn(owner uint64, extents []Extent) ([]Extent, bool) {
+	if len(extents) == 0 {
+		return nil, true
+	}
+	own, _ := p.rowsOf(owner, extents)
+	out, lacks := own.translate(extents)
+	return out, lacks == nil
+}
+
 // translate converts extents from their original positions to their positions in the file. It reads only the owner's
 // part of a sorted table, if that part has the extents.
 func (p *packedFile) translate(owner uint64, extents []Extent) ([]Extent, error) {
@@ -273,13 +290,10 @@ func (p *packedFile) translate(owner uint64, extents []Extent) ([]Extent, error)
 		return nil, nil
 	}
 	if p.all == nil {
-		own, err := p.rowsOf(owner, extents)
-		if err != nil && !errors.Is(err, ErrCorrupt) {
-			return nil, err
-		}
-		if out, lacks := own.translate(extents); lacks == nil {
+		if out, ok := p.translateOwn(owner, extents); ok {
 			return out, nil
 		}
+		var err error
 		if p.all, err = p.readBlocks(p.blocks); p.all == nil {
 			return nil, err
 		}

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 
+	"dyno/internal/indexcache"
 	"dyno/internal/iosched"
 	"dyno/internal/mutant"
 	"dyno/wal/vfs"
@@ -52,6 +53,8 @@ type sharedSet struct {
 	mu    sync.Mutex
 	files map[uint64]sharedFile // guarded by mu
 	open  map[uint64]int        // the number of readers of each segment; guarded by mu
+	// directories holds a slot for each large sorted table that was read; guarded by mu. See packdirectory.go.
+	directories map[uint64]*indexcache.Slot[[]blockGroup]
 }
 
 // sharedFile is the state of one shared segment.
@@ -105,10 +108,14 @@ func (s *sharedSet) isOpen(seq uint64) bool {
 	return s.open[seq] > 0
 }
 
-func (s *sharedSet) remove(seq uint64) {
+func (s *sharedSet) remove(seq uint64, indexes *indexcache.Cache) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.files, seq)
+	if slot := s.directories[seq]; slot != nil {
+		slot.Clear(indexes)
+		delete(s.directories, seq)
+	}
 }
 
 // list returns the sequence numbers of the shared segments in ascending order.
@@ -246,16 +253,20 @@ func (l *Log) Shared() []SharedSegment {
 	seqs := l.shared.list()
 	out := make([]SharedSegment, 0, len(seqs))
 	for _, seq := range seqs {
-		f, ok := l.shared.get(seq)
-		if !ok { // discarded meanwhile
-			continue
+		if seg, ok := l.SharedSegment(seq); ok { // the segment may have been discarded meanwhile
+			out = append(out, seg)
 		}
-		if !f.inLog && f.space == 0 {
-			f.space = l.measure(seq, f)
-		}
-		out = append(out, SharedSegment{Seq: seq, InLog: f.inLog, Space: f.space, Packed: f.packed})
 	}
 	return out
+}
+
+// SharedSegment is like Shared for one segment. It returns false if the segment is not shared.
+func (l *Log) SharedSegment(seq uint64) (SharedSegment, bool) {
+	f, ok := l.shared.get(seq)
+	if ok && !f.inLog && f.space == 0 {
+		f.space = l.measure(seq, f)
+	}
+	return SharedSegment{Seq: seq, InLog: f.inLog, Space: f.space, Packed: f.packed}, ok
 }
 
 // measure caches and returns the disk space that a released segment uses.
@@ -299,14 +310,14 @@ func (l *Log) Discard(seq uint64) error {
 		return fmt.Errorf("wal: cannot discard segment %d: %w", seq, err)
 	}
 	if !f.packed && l.isWhole(seq) {
-		l.shared.remove(seq)
+		l.shared.remove(seq, l.opts.Indexes)
 		l.pool.addReusable(sharedName(seq, false))
 		return nil
 	}
 	if err := l.removeSegment(sharedName(seq, f.packed)); err != nil {
 		return fmt.Errorf("wal: cannot discard segment %d: %w", seq, err)
 	}
-	l.shared.remove(seq)
+	l.shared.remove(seq, l.opts.Indexes)
 	return nil
 }
 

@@ -56,19 +56,19 @@ func (v View) ReadSharedInto(
 func (v View) readShared(
 	seq uint64, extents, ahead []Extent, alloc func(int) []byte, each func([]byte) error,
 ) (_ []Piece, err error) {
-	r, err := v.openShared(seq)
+	r, err := v.openSharedFile(seq)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = cmp.Or(err, r.close()) }()
-	if extents, err = r.translate(extents); err != nil {
+	direct := each == nil && len(ahead) == 0
+	if extents, ahead, err = r.locate(extents, ahead); err != nil {
 		return nil, err
 	}
-	if each == nil && len(ahead) == 0 {
+	if direct {
 		return r.readDirect(extents)
 	}
-	ahead, _ = r.translate(ahead) // a later read reports the error
-	file := fileID{seq, r.packed != nil}
+	file := fileID{seq, r.isPacked}
 	v.prefetchExtents(r.file, file, extents)
 	v.prefetchExtents(r.file, file, ahead)
 	return nil, readCached(r.file, extents, alloc, func(_ Extent, data []byte) error { return each(data) })
@@ -77,15 +77,53 @@ func (v View) readShared(
 // sharedReader reads from the open file of a shared segment, whether or not the file is packed.
 type sharedReader struct {
 	View
-	seq    uint64
-	name   string
-	file   vfs.File
-	packed *packedFile // nil unless the segment is packed
+	seq      uint64
+	name     string
+	file     vfs.File
+	isPacked bool
+	packed   *packedFile // nil unless the segment is packed and its table was read
 }
 
-// openShared opens the segment's .shared file or, if that file is missing, its .packed file. Pack creates the .packed
-// file before it removes the .shared file, so a segment that is being packed is always found.
+// locate translates the extents of a read and of its read-ahead, and reads as little of the table as possible.
+func (r *sharedReader) locate(extents, ahead []Extent) (_, _ []Extent, err error) {
+	if !r.isPacked {
+		return extents, ahead, nil
+	}
+	if extents, ahead, ok := r.translateOwn(extents, ahead); ok {
+		return extents, ahead, nil
+	}
+	if err := r.readTable(); err != nil {
+		return nil, nil, err
+	}
+	if extents, err = r.translate(extents); err != nil {
+		return nil, nil, err
+	}
+	ahead, _ = r.translate(ahead) // a later read reports the error
+	return extents, ahead, nil
+}
+
+// openShared is like openSharedFile, but also reads the table of a packed file.
 func (v View) openShared(seq uint64) (*sharedReader, error) {
+	r, err := v.openSharedFile(seq)
+	if err != nil {
+		return nil, err
+	}
+	if err := r.readTable(); err != nil {
+		return nil, errors.Join(err, r.close())
+	}
+	return r, nil
+}
+
+func (r *sharedReader) readTable() (err error) {
+	if r.isPacked {
+		r.packed, err = openPacked(r, newSegKey(r.log.id, r.seq))
+	}
+	return err
+}
+
+// openSharedFile opens the segment's .shared file or, if that file is missing, its .packed file. Pack creates the
+// .packed file before it removes the .shared file, so a segment that is being packed is always found.
+func (v View) openSharedFile(seq uint64) (*sharedReader, error) {
 	l := v.log
 	l.shared.addReader(seq, 1)
 	r, err := &sharedReader{View: v, seq: seq}, fs.ErrNotExist
@@ -101,11 +139,7 @@ func (v View) openShared(seq uint64) (*sharedReader, error) {
 		}
 		return nil, fmt.Errorf("wal: cannot open shared segment %d: %w", seq, err)
 	}
-	if r.file = v.file(r.file); packed && !mutant.PackMoves.On() {
-		if r.packed, err = openPacked(r, newSegKey(l.id, seq)); err != nil {
-			return nil, errors.Join(err, r.close())
-		}
-	}
+	r.file, r.isPacked = v.file(r.file), packed && !mutant.PackMoves.On()
 	return r, nil
 }
 

@@ -41,6 +41,7 @@ var (
 	OpenReuses     = wal.bug("open-reuses")      // Open recycles the files of released shared segments
 	TrimInLog      = wal.bug("trim-in-log")      // a shared segment may be trimmed or discarded before its release
 	PackMoves      = wal.bug("pack-moves")       // positions are not translated in a packed segment
+	NoDirectory    = wal.bug("no-directory")     // each read of a sorted segment reads the blocks of all owners
 	PackNoDirSync  = wal.bug("pack-no-dirsync")  // Pack removes the original before the packed file has a durable name
 	KeepPacking    = wal.bug("keep-packing")     // a copy in progress survives a change of its segment
 	ReuseOpen      = wal.bug("reuse-open")       // the original of a packed segment is reused while it has readers
@@ -65,6 +66,12 @@ var (
 	RepairNoSync    = store.bug("repair-no-sync")   // Repair does not sync the data file
 	ReplaceUnmarked = store.bug("replace-unmarked") // Replace swaps the files without its markers
 	HollowNoSync    = store.bug("hollow-no-sync")   // Hollow frees batches before its new index is durable
+
+	RewriteNoDirSync = store.bug("rewrite-no-dir-sync") // the name of a new index is not synced
+	KeepCheckpoints  = store.bug("keep-checkpoints")    // an index keeps all replaced checkpoints
+	KeepExpired      = store.bug("keep-expired")        // only whole files expire
+	NeverMerge       = store.bug("never-merge")         // the remains of old segments are never merged
+	NoBackPressure   = store.bug("no-back-pressure")    // dead space never slows the producers
 )
 
 // Bugs in package replica.
