@@ -20,6 +20,8 @@ import (
 // frame is always short. On a disk with a known limit, the last two rates are at most a half and a quarter of that
 // limit, and the first segment above the size limit is no overshoot. Even its short pauses would overload a disk that
 // is nearly full, and the scheduler gives checkpoints a share of the disk anyway.
+//
+// The same rates apply while the space of deleted records nears its bound; see iosched.Scheduler.DeadSpace.
 const (
 	paceHalf             = 50e6 // write rate in bytes per second when the log is 50 % over its limit
 	paceMin              = 20e6 // lowest write rate; not 0, because the caller may be unable to free space
@@ -45,8 +47,15 @@ func pauseFor(frame, size, limit, segment int64, disk float64) time.Duration {
 	if limit == 0 || over <= 0 {
 		return 0
 	}
-	room := overshootRoom(limit, segment)
-	rate := max(min(paceMin, disk/4), min(paceHalf, disk/2)*(room-over)/over)
+	return pauseAt(frame, over/overshootRoom(limit, segment), disk)
+}
+
+// pauseAt is pauseFor for an overshoot, where 1 is 100 %.
+func pauseAt(frame int64, overshoot, disk float64) time.Duration {
+	if overshoot <= 0 {
+		return 0
+	}
+	rate := max(min(paceMin, disk/4), min(paceHalf, disk/2)*(1-overshoot)/overshoot)
 	return time.Duration(float64(frame) / rate * float64(time.Second))
 }
 
@@ -61,7 +70,8 @@ func (w *flusher) pause() {
 		return
 	}
 	size, disk := l.size(), math.Inf(1) // no lock: only the flusher changes l.segs
-	if size > limit {
+	deadSpace := l.opts.Scheduler.DeadSpace()
+	if size > limit || deadSpace > 0 {
 		disk = l.opts.Scheduler.Limit()
 	}
 	if !math.IsInf(disk, 1) {
@@ -72,11 +82,11 @@ func (w *flusher) pause() {
 		w.over = over
 		l.opts.Scheduler.SetBehind(iosched.Checkpoint, 2*float64(over)/overshootRoom(limit, l.opts.SegmentBytes))
 	}
-	if over == 0 {
+	if over == 0 && deadSpace == 0 {
 		w.pauseDue = 0
 		return
 	}
-	more := pauseFor(fresh, size, limit, l.opts.SegmentBytes, disk)
+	more := max(pauseFor(fresh, size, limit, l.opts.SegmentBytes, disk), pauseAt(fresh, deadSpace, disk))
 	w.pauseDue = min(w.pauseDue+more, pauseMax)
 	if w.pauseDue < pauseMin {
 		return

@@ -5,7 +5,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dyno/internal/iosched"
 	"dyno/wal"
+	"dyno/wal/vfs"
 )
 
 // TestLimit empties segments more slowly than the disk can write. With a limit, the log must stay within twice that
@@ -64,4 +66,31 @@ func TestLimit(t *testing.T) {
 			})
 		})
 	}
+}
+
+// While the dead space is at its bound, the log writes at a quarter of the disk's limit, although it is within its own
+// limit. It returns to full speed when the pressure ends.
+func TestDeadSpaceSlowsWrites(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const diskBytes = 20e6
+		disk := iosched.New(iosched.Limits{BytesPerSecond: diskBytes})
+		defer disk.Close()
+		log := mustOpen(t, wal.Options{FS: vfs.NewMem(1), Dir: "/log", SegmentBytes: 1 << 20, Scheduler: disk,
+			Space: wal.SpaceAllocated})
+		defer log.Close()
+		log.SetLimit(1 << 30)
+		index, data := uint64(0), make([]byte, 100_000)
+		write := func(pressure float64) (share float64) {
+			disk.SetDeadSpace(pressure)
+			start := time.Now()
+			for range 20 {
+				index++
+				must(t, do(log, wal.Record{Stream: 1, Kind: wal.KindEntry, Index: index, Term: 1, Data: data}))
+			}
+			return 20 * float64(len(data)) / time.Since(start).Seconds() / diskBytes
+		}
+		if pressed, free := write(1), write(0); pressed > 0.3 || pressed < 0.2 || free < 0.9 {
+			t.Errorf("the log writes at %.2f of the disk's limit under pressure, and at %.2f afterwards", pressed, free)
+		}
+	})
 }

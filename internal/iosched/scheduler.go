@@ -1,6 +1,7 @@
 package iosched
 
 import (
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -43,7 +44,8 @@ type Scheduler struct {
 	opBytes    float64
 	epoch      time.Time // all times are durations since epoch
 	sparse     atomic.Bool
-	queueBytes atomic.Int64 // see QueueBytes
+	queueBytes atomic.Int64  // see QueueBytes
+	deadSpace  atomic.Uint64 // see DeadSpace
 
 	mu              sync.Mutex
 	started, closed bool
@@ -133,6 +135,20 @@ func (s *Scheduler) SetBehind(c Class, behind float64) {
 	s.update(func() { s.queues[c].behind = min(max(behind, 0), 1) })
 }
 
+// SetDeadSpace tells how close the space of deleted records is to its bound while the node frees that space, from 0 to
+// 1. The class Reclaim is fully behind from one half on, and the WAL slows its writes; see DeadSpace.
+func (s *Scheduler) SetDeadSpace(pressure float64) {
+	s.update(func() { s.deadSpace.Store(math.Float64bits(pressure)) })
+}
+
+// DeadSpace returns the argument of the last SetDeadSpace. It takes no lock.
+func (s *Scheduler) DeadSpace() float64 {
+	if s == nil {
+		return 0
+	}
+	return math.Float64frombits(s.deadSpace.Load())
+}
+
 func (s *Scheduler) update(update func()) {
 	if s == nil {
 		return
@@ -201,15 +217,18 @@ func (s *Scheduler) hasSpare(now time.Duration) bool {
 
 // behind returns how far a class is behind. An erasure also has to wait for checkpoints.
 func (s *Scheduler) behind(c Class) float64 {
-	if c == Checkpoint {
+	switch c {
+	case Checkpoint:
 		return max(s.queues[c].behind, s.queues[Reclaim].behind)
+	case Reclaim:
+		return max(s.queues[c].behind, min(2*s.DeadSpace(), 1))
 	}
 	return s.queues[c].behind
 }
 
 func (s *Scheduler) mostBehind() (most float64) {
-	for c := range s.queues {
-		most = max(most, s.queues[c].behind)
+	for c := range Classes {
+		most = max(most, s.behind(c))
 	}
 	return most
 }
