@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dyno/engine/ids"
+	"dyno/engine/metadata"
 	"dyno/internal/problem"
 )
 
@@ -20,6 +21,7 @@ func TestRepairDropsDeletedBatch(t *testing.T) {
 		}
 		b.write(bedRecords)
 		pass(3 * time.Second)
+		b.nodes[0].storage.Level = func() int { return metadata.LevelMerged - 1 } // node 1 frees only whole files
 		if _, err := b.localReplica(b.leader("t", 0), "t").DeleteRecords(b.ctx(), bedRecords); err != nil {
 			return err
 		}

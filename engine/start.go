@@ -36,6 +36,7 @@ import (
 	"dyno/engine/store"
 	"dyno/engine/variants"
 	"dyno/internal/access"
+	"dyno/internal/indexcache"
 	"dyno/internal/iosched"
 	"dyno/internal/problem"
 	"dyno/wal"
@@ -242,8 +243,9 @@ func (n *Node) listenAdmin() error {
 // openLog opens the WAL, and salvages it if it is damaged; see WALConfig.Salvage.
 func (n *Node) openLog() error {
 	life, dir := n.life, path.Join(n.dir.Home(), datadir.WALDir)
+	indexes := indexcache.New(n.memory.Indexes)
 	log, err := wal.Open(wal.Options{
-		FS: logDisk(&n.cfg), Dir: dir, Scheduler: n.disk,
+		FS: logDisk(&n.cfg), Dir: dir, Scheduler: n.disk, Indexes: indexes,
 		SegmentBytes: n.cfg.WAL.SegmentBytes, SpareSegments: n.cfg.WAL.SpareSegments, Space: n.cfg.WAL.Space,
 		Salvage: n.peers != nil || n.cfg.WAL.Salvage, Notice: walNotices(n.events),
 		Progress:  func(done, total int64) { life.SetProgress("reading the log: %d of %d MB", done/1e6, total/1e6) },
@@ -266,7 +268,8 @@ func (n *Node) openLog() error {
 	})
 	n.storage = &hosting.Storage{
 		WAL: log, FS: n.cfg.FS, Dir: path.Join(n.dir.Home(), datadir.PartitionsDir), Cache: store.NewCache(0),
-		Logger: n.logger, Scheduler: n.disk, LendReserve: n.reserve.Lend,
+		Logger: n.logger, Scheduler: n.disk, LendReserve: n.reserve.Lend, Indexes: indexes,
+		Level: func() int { return n.meta.Image().Level() },
 	}
 	n.storage.FileBytesMax = fileBytesMax(n.cfg.FS, n.storage.Dir)
 	n.storage.Shared, err = store.NewShared(log, n.storage.FS, n.storage.Dir)

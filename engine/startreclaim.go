@@ -32,6 +32,9 @@ const (
 	settleTime = 3 * time.Second
 	// sharedBatchBytesDefault is just below the Java client's default batch size of 16 KiB.
 	sharedBatchBytesDefault = 12 << 10
+	// A shared segment is merged if its live batches take less than its size divided by mergeDivisor. A merge then
+	// needs room for 8 segments, which a disk that is not low on space has.
+	mergeDivisor = 8
 	// sortInterval is how often the node looks for segments to sort, unless they are due sooner.
 	sortInterval = 2 * time.Second
 )
@@ -51,6 +54,7 @@ func (n *Node) startRetention() {
 	n.retention = reclaim.NewRetention(n.replicas, n.raft, n.logger)
 	n.retention.Workers = reclaimWorkers
 	n.retention.Reserve = n.reserve
+	n.retention.LowOnSpace = n.lowOnSpace()
 	n.onClose(lifecycle.Every(n.cfg.Limits.RetentionEvery, func(ctx context.Context) {
 		if n.peers != nil && (n.log.Full() || n.indexBudget.Refuses()) {
 			for _, peer := range n.meta.OtherNodes() {
@@ -189,7 +193,7 @@ func (n *Node) adoptLogStarts(ctx context.Context, peer ids.NodeID) {
 func (n *Node) newOffloader() {
 	n.storage.Shared.SettleTime = settleTime
 	node := reclaimNode{n.life, n.dir, n.meta, n.cfg.WAL.SegmentBytes}
-	lowOnSpace := func() bool { return !node.hasRoom(datadir.WALDir, n.cfg.reserves().LowSpaceBytes()) }
+	lowOnSpace := n.lowOnSpace()
 	n.sweeper = &reclaim.Sweeper{Replicas: n.replicas, Logger: n.logger, WAL: n.log, LowOnSpace: lowOnSpace,
 		Room: node.room, Reserve: n.reserve}
 	shares := n.cfg.WAL.SharedBatchBytes < n.cfg.WAL.SegmentBytes
@@ -207,6 +211,11 @@ func (n *Node) newOffloader() {
 		LowOnSpace: lowOnSpace, After: n.cfg.WAL.SortAfter, RunBytes: n.cfg.WAL.SharedBatchBytes,
 		BufferBytes: func() int64 { return n.memory.SortBytes(n.lastStateBytes.Load()) },
 	}
+	n.storage.Shared.Bounds = &store.SharedBounds{
+		MergeBytes:   n.cfg.WAL.SegmentBytes / mergeDivisor,
+		MayMerge:     func() bool { return node.meta.Image().Level() >= metadata.LevelMerged && !lowOnSpace() },
+		DeadBytesMax: n.offloader.DeadBytesMax, Behind: n.disk.SetDeadSpace,
+	}
 }
 
 // startOffloader starts the goroutine that keeps the WAL within its budgets.
@@ -216,6 +225,12 @@ func (n *Node) startOffloader() {
 		Node: node, Every: n.cfg.WAL.MoveEvery, Wake: n.wake.offloader, Logger: n.logger,
 	})
 	n.onClose(n.offloadLoop.Close)
+}
+
+// lowOnSpace returns a function that reports whether the WAL's disk is nearly full.
+func (n *Node) lowOnSpace() func() bool {
+	node, bytes := reclaimNode{dir: n.dir}, n.cfg.reserves().LowSpaceBytes()
+	return func() bool { return !node.hasRoom(datadir.WALDir, bytes) }
 }
 
 // startSorter starts the goroutine that sorts shared segments by partition.

@@ -33,8 +33,11 @@ const (
 	LevelSorted = 11 // lets a node sort its shared segments by partition
 	// LevelIdentity gives the cluster a unique identity, which every connection between its nodes must present.
 	LevelIdentity = 12
-	LevelNewest   = LevelIdentity
-	levelCommand  = "dyno cluster upgrade"
+	// LevelMerged adds index format 2 of a partition's files. With it, a node merges the remains of old segments, and
+	// drops the expired part of a file.
+	LevelMerged  = 13
+	LevelNewest  = LevelMerged
+	levelCommand = "dyno cluster upgrade"
 )
 
 // leveled is implemented by records that may require a cluster level above LevelFirst.

@@ -21,12 +21,14 @@ type writer struct {
 	open       []vfs.File
 	created    []*file // files created since the checkpoint
 	build      builder
-	bufs       [][]byte // buffered batches, to be written to the data file at logPos
+	added      segmentUses // the references that were staged since the checkpoint
+	bufs       [][]byte    // buffered batches, to be written to the data file at logPos
 	bufBytes   int64
 	logPos     int64
 	logStart   int64  // logPos at the last checkpoint
 	firstMS    int64  // timestamp of the file's first batch; 0 if there is none
 	idxBuf     []byte // buffered index frames, to be written at f.idxBytes
+	whole      bool   // the index gets its name only when all of it is durable; see rewriter
 	syncFailed bool   // a sync failed, so the log must be reopened to learn what is durable
 }
 
@@ -102,7 +104,7 @@ func (l *Log) makeDir() error {
 }
 
 func (w *writer) startFrame() {
-	w.build.reset(w.f.sum.last+1, w.f.sum.lastTerm, w.f.sum.end, w.logPos+w.bufBytes)
+	w.build.reset(w.f.sum.last+1, w.f.sum.lastTerm, w.f.sum.end, w.f.sum.logBytes)
 }
 
 // stage validates one entry and adds it to the changes for the next checkpoint.
@@ -167,9 +169,9 @@ func (w *writer) addEntry(m *meta) {
 	}
 }
 
-// idxBytesMax is the size at which an index file counts as full. An index file can grow faster than its data file if
-// many checkpoints store a large caller state, or if many entries have no batch.
-const idxBytesMax = 16 << 20
+// idxBytesMax is the size at which an index counts as full, without its checkpoints. It limits what Open reads of each
+// log, what a miss of the index cache reads, and what a rewrite writes.
+const idxBytesMax = 512 << 10
 
 // timedFilesMax bounds how many files are rolled between two checkpoints because they span more than Options.FileMS. A
 // bound is needed because each rolled file stays open until the next checkpoint syncs it.
@@ -188,21 +190,29 @@ func (w *writer) endFrame() {
 	if w.build.count == 0 {
 		return
 	}
-	sp := w.build.span
-	w.frame(sp.kind(), w.build.body(nil), &sp)
-	w.f.spans = append(w.f.spans, sp)
-	w.f.sum.grow(&sp, w.build.lastT)
+	w.addFrame(w.build.span, w.build.body(nil), w.build.lastT)
+}
+
+// addFrame adds a frame that lists entries, and starts the next frame. The argument last is the term of its last entry.
+func (w *writer) addFrame(sp span, body []byte, last ids.Term) {
+	sp.pos, sp.length = w.frame(sp.kind(), body)
+	w.f.add(&sp, last)
+	w.added.add(sp.segment, sp.bytes)
 	w.startFrame()
 }
 
-// frame appends a frame to idxBuf. If sp is not nil, it records the frame's position and length in sp.
-func (w *writer) frame(kind byte, body []byte, sp *span) {
-	pos, before := w.f.idxBytes+int64(len(w.idxBuf)), len(w.idxBuf)
-	w.idxBuf = appendFrame(w.idxBuf, kind, pos, w.durable, body)
-	if sp != nil {
-		sp.pos, sp.length = pos, int64(len(w.idxBuf)-before)
+// frame appends a frame to idxBuf, and returns its location in the index.
+func (w *writer) frame(kind byte, body []byte) (pos, length int64) {
+	pos = w.indexEnd()
+	if w.whole {
+		w.durable = pos
 	}
+	w.idxBuf = appendFrame(w.idxBuf, kind, pos, w.durable, body)
+	return pos, w.indexEnd() - pos
 }
+
+// indexEnd returns the size of the current index, including the buffered frames.
+func (w *writer) indexEnd() int64 { return w.f.idxBytes + int64(len(w.idxBuf)) }
 
 // flush completes the current index frame and writes all buffered data.
 func (w *writer) flush() error {
@@ -272,9 +282,8 @@ func (l *Log) discard(cause error) error {
 			cutFile(l.fs, tail.key.path+logSuffix, tail.sum.logBytes))
 	}
 	if err != nil {
-		return l.fail(fmt.Errorf("%w; rollback failed: %w", cause, err))
+		return l.fail(fmt.Errorf("%w; rollback failed: %w", cause, err), w.added)
 	}
-	l.stagedSegments = nil
 	return cause
 }
 

@@ -27,9 +27,10 @@ func (r *batchRead) release() {
 }
 
 // plan looks up the batches to return, and about as many bytes to read ahead.
-func (r *batchRead) plan(f *file, h reader, spans []span, offset ids.Offset, maxBytes int64, one bool) error {
+func (r *batchRead) plan(f *file, h reader, blocks []block, offset ids.Offset, maxBytes int64, one bool) error {
 	left := maxBytes
-	err := walk(f, h, spans, func(it *item) bool {
+	wanted := func(sp *span) bool { return sp.end > offset }
+	err := walk(f, h, blocks, wanted, func(it *item) bool {
 		if it.kind != entryBatch && it.kind != entryHollow || it.end() <= offset {
 			return true
 		}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"dyno/internal/iosched"
 	"dyno/internal/mutant"
 	"dyno/wal/vfs"
 )
@@ -22,7 +23,7 @@ func (l *Log) Checkpoint(state []byte) error {
 	if err != nil {
 		return err
 	}
-	return l.endCommit(files)
+	return l.endCheckpoint(files)
 }
 
 // CheckpointTogether is like calling Checkpoint for each log with the state of the same index, and returns an error for
@@ -39,7 +40,7 @@ func CheckpointTogether(logs []*Log, states [][]byte) []error {
 	}
 	for i, l := range slices.Backward(logs) {
 		if errs[i] == nil {
-			errs[i] = l.endCommit(files[i])
+			errs[i] = l.endCheckpoint(files[i])
 		}
 	}
 	return errs
@@ -58,6 +59,18 @@ func (l *Log) beginCheckpoint(state []byte) ([]*file, error) {
 		files = files[:len(files)-1] // omit the last file, whose newer version is in w.filled or w.f
 	}
 	return l.beginCommit(files, state)
+}
+
+// endCheckpoint is endCommit for a checkpoint that keeps all files. If the checkpoints that it has replaced take too
+// much space, it also removes them from their indexes. That step may fail without harm, and the next call repeats it.
+func (l *Log) endCheckpoint(files []*file) error {
+	changed := len(l.w.filled) + 1
+	if err := l.endCommit(files); err != nil {
+		return err
+	}
+	files = l.view.Load().files
+	_ = l.dropStaleCheckpoints(files[len(files)-changed:])
+	return l.failed
 }
 
 // commit writes a checkpoint and makes it visible to readers. The argument files lists the unchanged files that precede
@@ -93,13 +106,12 @@ func (l *Log) beginCommit(files []*file, state []byte) ([]*file, error) {
 
 // endCommit syncs the checkpoint record, and makes the checkpoint visible.
 func (l *Log) endCommit(files []*file) error {
-	f := l.w.f
+	f, added := l.w.f, l.w.added
 	if err := l.closeWriter(l.w.idx.Datasync()); err != nil {
 		return err
 	}
 	l.view.Store(&view{files: append(files, &f)})
-	l.stagedSegments = nil
-	l.opt.Shared.Changed()
+	l.opt.Shared.referred(l, added)
 	return nil
 }
 
@@ -108,7 +120,7 @@ func (l *Log) closeWriter(err error) error {
 	w := l.w
 	l.w = nil
 	if err = cmp.Or(err, w.close()); err != nil {
-		return l.fail(fmt.Errorf("checkpoint of %s failed: %w", l.opt.Dir, err))
+		return l.fail(fmt.Errorf("checkpoint of %s failed: %w", l.opt.Dir, err), w.added)
 	}
 	return nil
 }
@@ -143,33 +155,38 @@ func (w *writer) noteSync(err error) error {
 
 // writeCheckpoint writes the checkpoint frame.
 func (w *writer) writeCheckpoint(files []*file, state []byte) error {
-	c := checkpoint{first: w.f.id.first, sum: w.f.sum, state: state}
+	c := checkpoint{first: w.f.name.first, sum: w.f.sum, state: state}
 	if len(files) > 0 {
-		c.first = files[0].id.first
+		c.first = files[0].name.first
 	}
-	w.f.kAt = w.f.idxBytes
-	w.frame(kindCheckpoint, c.body(), nil)
-	w.f.kLen = int64(len(w.idxBuf))
+	w.f.noteCheckpoint(w.frame(kindCheckpoint, c.body()))
 	return w.write()
 }
 
 // State returns the state passed to the last Checkpoint, or nil if there was none. It reads the disk. Errors:
 // ErrCorrupt and disk errors.
-func (l *Log) State() ([]byte, error) {
-	if tail := l.view.Load().tail(); tail != nil {
-		return l.stateOf(tail)
-	}
-	return nil, nil
+func (l *Log) State() (state []byte, err error) {
+	err = l.retry(func(v *view) (err error) {
+		state, err = l.stateOf(v.tail())
+		return err
+	})
+	return state, err
 }
 
-// stateOf returns the caller's state from the last checkpoint in tail, the log's last file.
-func (l *Log) stateOf(tail *file) ([]byte, error) {
-	h, err := l.open(tail)
-	if err != nil {
-		return nil, err
+// stateOf returns the caller's state from the last checkpoint in tail, the log's last file. The file may be nil.
+func (l *Log) stateOf(tail *file) (state []byte, err error) {
+	if tail == nil {
+		return nil, nil
 	}
-	defer l.opt.Cache.release(h)
-	name := tail.key.path + idxSuffix
+	err = l.withIndex(iosched.Metadata, tail, func(h reader) (err error) {
+		state, err = readState(tail, h)
+		return err
+	})
+	return state, err
+}
+
+func readState(tail *file, h reader) ([]byte, error) {
+	name := tail.indexName()
 	fr, err := frameAt(h.idx, tail.kAt, tail.kLen)
 	if err != nil {
 		return nil, readError(name, tail.kAt, "checkpoint record", err)

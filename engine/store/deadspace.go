@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -32,20 +31,21 @@ const (
 	// settleTimesMax bounds how long Collect postpones freeing space in a segment whose live bytes keep decreasing. The
 	// unit is Shared.SettleTime.
 	settleTimesMax = 20
+	// collectTimeMax is the time after which Collect and Erase begin no further segment, so that they see new
+	// deletions.
+	collectTimeMax = time.Second
 )
 
 // trimState is the per-segment state that Collect keeps between calls.
 type trimState struct {
-	live    int64 // live bytes when the segment was last trimmed; 0 if it was never trimmed
-	packed  bool  // the last trim compacted the segment instead of punching holes
-	left    bool  // holes would free little, so the last trim has left the segment as it was
-	urgent  bool  // trim without delay, e.g. because a log that used the segment was removed
-	failed  bool  // the last trim failed; only Collect(true) retries it
-	missing bool  // Collect has already reported that the segment's file is missing
+	live   int64 // live bytes when the segment was last trimmed; 0 if it was never trimmed
+	packed bool  // the last trim compacted the segment instead of punching holes
+	left   bool  // holes would free little, so the last trim has left the segment as it was
+	urgent bool  // trim without delay, e.g. because a log that used the segment was removed
+	failed bool  // the last trim failed; only Collect(true) retries it
 	// cleaned means that compaction has freed batches. It leaves other batches in place, so the segment is not about to
 	// become empty.
 	cleaned bool
-	decline decline
 }
 
 // decline tracks whether the live bytes of a segment are decreasing between calls of Collect.
@@ -66,15 +66,6 @@ func (d *decline) ongoing(live int64, now time.Time, settle time.Duration) bool 
 	return now.Sub(d.first) < settleTimesMax*settle
 }
 
-// partlyDead is a shared segment that the WAL has released and that still holds some batches that are not deleted.
-type partlyDead struct {
-	wal.SharedSegment
-	live int64
-}
-
-func (p partlyDead) dead() int64        { return max(0, p.Space-p.live) }
-func (p partlyDead) deadShare() float64 { return float64(p.dead()) / float64(max(1, p.Space)) }
-
 // Collect frees space in the shared segments that the WAL has released:
 //
 //   - A segment that no log refers to is discarded. Its file is kept for reuse unless that would exceed the bound on
@@ -83,189 +74,172 @@ func (p partlyDead) deadShare() float64 { return float64(p.dead()) / float64(max
 //     cannot punch holes or the batches are too small, the segments are packed instead. A segment whose live bytes are
 //     still decreasing through retention is skipped; see SettleTime.
 //   - The segments of a removed log are trimmed regardless of the bound.
+//   - If many segments hold only a few batches, those batches are moved to their logs' data files; see merge.go.
 //
 // If the argument thorough is true, Collect frees dead space even below the bound. Set it when the disk is nearly full.
 // The result more is true if work remains for another call. After an error in one segment, Collect continues with the
-// next segment, and returns the first error at the end. If thorough is false, Collect returns
-// immediately if no log has changed.
+// next segment, and returns the first error at the end. If thorough is false, Collect examines only the segments that
+// have changed.
 func (s *Shared) Collect(thorough bool) (more bool, err error) {
 	s.collecting.Lock()
 	defer s.collecting.Unlock()
-	s.mu.Lock()
-	changed, stats := s.changed, s.stats
-	thorough = thorough || s.sweep
-	s.changed, s.sweep = false, false
-	s.mu.Unlock()
-	if !changed && !thorough {
+	changed := s.takeChanges()
+	thorough = thorough || changed.sweep
+	quiet := len(changed.segments) == 0 && !changed.holdEnded && !changed.recount && !changed.run
+	if quiet && !thorough && len(s.table.watched) == 0 && s.table.next == s.log.OldestSeq() {
 		return false, nil
 	}
-	// List the segments before the references. A segment gets all its references before the WAL releases it, so this
-	// order cannot miss a reference.
-	segments := s.log.Shared()
-	c := collection{Shared: s, refs: s.references(), thorough: thorough}
-	c.stats = SharedStats{Discarded: stats.Discarded, Punched: stats.Punched, Packed: stats.Packed}
-	err = cmp.Or(c.discard(segments), c.trim(), c.freeReusable(), c.reportMissing())
+	c := s.beginCollection(changed, thorough)
+	if thorough || c.everything {
+		err = c.refreshAll()
+	} else {
+		err = c.refreshChanged()
+	}
+	err = cmp.Or(err, c.trim(), c.mergeRemains(), c.freeReusable(), c.reportMissing())
+	s.sweeping = c.thorough && c.backlog
+	c.endBacklog()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.stats, s.changed = c.stats, s.changed || c.more || c.again
-	return c.more, err
+	t := &s.table
+	s.stats = SharedStats{
+		Segments: int64(len(t.states)), SpaceBytes: t.spaceBytes, LiveBytes: t.liveBytes, HeldBytes: t.heldBytes,
+		Discarded: s.stats.Discarded + c.discarded, Punched: s.stats.Punched + c.punched,
+		Packed: s.stats.Packed + c.packed,
+	}
+	more = c.backlog || c.merging
+	s.changes.run = s.changes.run || more || c.again
+	return more, err
 }
 
 // collection holds the working state of one call of Collect.
 type collection struct {
 	*Shared
-	refs     *references
-	thorough bool
+	changed    changes
+	thorough   bool
+	everything bool // the table must be built again
+	began      time.Time
+	pressure   float64 // see measurePressure
 
-	stats        SharedStats
-	partly       []partlyDead
-	dead         int64 // dead space in the segments of c.partly, in bytes
-	afterRemoval bool  // segments of a removed log were discarded
-	more         bool  // more segments are waiting to be trimmed
-	again        bool  // the next Collect must run even if no log changes
+	discarded, punched, packed int64
+	missing                    []uint64 // segments that were found to be missing for the first time
+	afterRemoval               bool     // segments of a removed log were discarded
+	backlog                    bool     // more segments are waiting to be trimmed
+	merging                    bool     // the merge has work for the next call
+	again                      bool     // the next Collect must run even if no log changes
 }
 
-// discard discards the segments that no log refers to, and adds the segments that still hold live batches to c.partly.
-func (c *collection) discard(segments []wal.SharedSegment) (first error) {
-	for _, seg := range segments {
-		live := c.refs.live[seg.Seq]
-		if c.refs.removed[seg.Seq] {
-			c.updateTrim(seg.Seq, func(t *trimState) { t.urgent = true })
-		}
-		if c.refs.cleaned[seg.Seq] {
-			c.updateTrim(seg.Seq, func(t *trimState) { t.cleaned = true })
-		}
-		if seg.Packed && c.trims[seg.Seq].left { // the copy may hold batches that were deleted during the sort
-			c.updateTrim(seg.Seq, func(t *trimState) { t.left, t.live = false, 0 })
-		}
-		switch {
-		case seg.InLog && !mutant.CollectInLog.On():
-			c.again = true
-			continue
-		case c.refs.isHeld(seg.Seq):
-			c.stats.HeldBytes += seg.Space
-		case live > 0:
-			c.partly = append(c.partly, partlyDead{seg, live})
-			c.dead += partlyDead{seg, live}.dead()
-		default:
-			err := c.log.Discard(seg.Seq)
-			if err == nil {
-				c.stats.Discarded++
-				c.afterRemoval = c.afterRemoval || c.trims[seg.Seq].urgent
-				delete(c.trims, seg.Seq)
-				c.noteSparse(seg.Seq, false)
-				continue
-			}
-			first, c.again = cmp.Or(first, err), true
-		}
-		c.stats.Segments++
-		c.stats.SpaceBytes += seg.Space
-		c.stats.LiveBytes += live
+func (s *Shared) beginCollection(changed changes, thorough bool) *collection {
+	c := &collection{Shared: s, changed: changed, thorough: thorough || s.sweeping, began: s.now()}
+	c.everything = changed.recount || s.table.next == 0
+	if changed.recount || thorough {
+		s.countLogs()
 	}
-	return first
-}
-
-func (c *collection) updateTrim(seq uint64, change func(*trimState)) {
-	t := c.trims[seq]
-	change(&t)
-	c.trims[seq] = t
+	if changed.sweep && !thorough { // Erase leaves the trimming to Collect
+		s.update(func() { s.changes.sweep = true })
+	}
+	if thorough {
+		s.table.forgetFailures()
+	}
+	c.pressure = s.measurePressure()
+	return c
 }
 
 // deadMax returns the tolerated number of bytes of dead space in shared segments.
 func (c *collection) deadMax() int64 {
 	if mutant.NoBound.On() {
-		return c.stats.SpaceBytes
+		return c.table.spaceBytes
 	}
 	if c.cannotPunch {
-		return int64(deadMaxPacking * float64(c.stats.LiveBytes))
+		return int64(deadMaxPacking * float64(c.table.liveBytes))
 	}
-	return int64(deadMaxPunching * float64(c.stats.LiveBytes))
+	return int64(deadMaxPunching * float64(c.table.liveBytes))
 }
 
-// settled returns the segments that may be trimmed now, because retention has stopped deleting their
-// batches, or because trimming them is urgent. The result waiting is the total dead space in all other segments.
-func (c *collection) settled() (list []partlyDead, waiting int64) {
-	now, idle := c.now(), c.mayWaitForIdleTime()
-	for _, p := range c.partly {
-		c.updateTrim(p.Seq, func(t *trimState) {
-			if t.decline.ongoing(p.live, now, c.SettleTime) && !t.cleaned && !t.urgent && !c.thorough {
-				waiting, c.again = waiting+p.dead(), true
-			} else if t.left && t.live == p.live && (idle || p.deadShare() < deadShareMin) {
-				waiting += p.dead()
-			} else {
-				list = append(list, p)
-			}
-		})
+// choose picks the segments to trim, emptiest first, until the dead space is within its bound. Segments that wait
+// normally do not count against the bound. They count only when deciding whether to trim a segment that consists mostly
+// of dead space.
+func (c *collection) choose() (chosen []uint64) {
+	t, idle := &c.table, c.mayWaitForIdleTime()
+	waiting := t.waitingBytes
+	if idle {
+		waiting += t.leftBytes
 	}
-	return list, waiting
-}
-
-// choose picks the segments to trim, emptiest first, until the dead space is within its bound. Segments that have
-// not settled normally do not count against the bound. They count only when deciding whether to trim a segment that
-// consists mostly of dead space.
-func (c *collection) choose() (chosen []partlyDead) {
-	slices.SortStableFunc(c.partly, func(a, b partlyDead) int { return cmp.Compare(b.deadShare(), a.deadShare()) })
-	settled, waiting := c.settled()
-	excess := c.dead - c.deadMax() - waiting
-	for _, p := range settled {
-		t := c.trims[p.Seq]
-		due := false
-		switch {
-		case t.failed && !c.thorough, t.live == p.live && t.packed:
-		case t.live == p.live && !t.left: // already punched, but the gaps between its batches are too small for holes
-			due = excess > 0 && float64(p.dead()) > deadMaxPunching*float64(p.live)
-		case t.urgent && !c.cannotPunch:
-			due = true
-		default:
-			due = excess > 0 || excess+waiting > 0 && p.dead() > p.live ||
-				(t.urgent || c.thorough) && p.deadShare() >= deadShareMin
+	excess := t.deadBytes - c.deadMax() - waiting
+	take := func(state *segmentState) bool {
+		if len(chosen) == trimsMax {
+			c.backlog = true
+			return false
 		}
-		switch {
-		case !due:
-		case len(chosen) < trimsMax:
-			chosen, excess = append(chosen, p), excess-p.dead()
-		default:
-			c.more = true
-			c.updateTrim(p.Seq, func(t *trimState) {
-				t.urgent = t.urgent || c.thorough && p.deadShare() >= deadShareMin
-			})
-		}
+		chosen, excess = append(chosen, state.Seq), excess-state.dead()
+		return true
 	}
+	t.urgent.Ascend(func(state *segmentState) bool {
+		if c.cannotPunch && state.deadShare() < deadShareMin {
+			return true
+		}
+		return take(state)
+	})
+	t.trimmable.Ascend(func(state *segmentState) bool {
+		mostlyDead := excess+waiting > 0 && state.dead() > state.live
+		swept := c.thorough && state.deadShare() >= deadShareMin
+		switch {
+		case excess <= 0 && !mostlyDead && !swept:
+			return false
+		case state.isLeft() && idle, state.isPunched() && excess <= 0, slices.Contains(chosen, state.Seq):
+			return true
+		}
+		return take(state)
+	})
 	return chosen
 }
 
 // trim frees the space of deleted batches in the segments that c.choose selects.
 func (c *collection) trim() error {
+	c.pressure = c.measurePressure()
 	chosen := c.choose()
-	wanted := map[uint64]bool{}
-	for _, p := range chosen {
-		wanted[p.Seq] = true
+	if len(chosen) == 0 {
+		return nil
 	}
-	extents, first := c.refs.extents(iosched.Reclaim, wanted)
+	c.backlogSince = cmp.Or(c.backlogSince, c.began)
+	refs := c.references(chosen)
+	located, extents, first := refs.extents(iosched.Reclaim, chosen)
+	c.backlog = c.backlog || len(located) < len(chosen)
 	unreadable, couldPunch := first != nil, !c.cannotPunch
-	for _, p := range chosen {
-		if couldPunch && c.cannotPunch { // compacting tolerates more dead space, so choose the segments again
+	for i, seq := range located {
+		if couldPunch && c.cannotPunch { // packing tolerates more dead space, so choose the segments again
 			break
 		}
-		if extents[p.Seq].bytes() != p.live && !mutant.TrimIncomplete.On() {
-			// Some live batches could not be located, so trimming this segment could free their bytes.
-			c.updateTrim(p.Seq, func(t *trimState) { t.failed = unreadable })
-			continue
+		if i > 0 && c.now().Sub(c.began) >= collectTimeMax {
+			c.backlog = true
+			break
 		}
-		first = cmp.Or(first, c.trimOne(p, extents[p.Seq]))
+		state := c.table.take(seq)
+		switch {
+		case refs.held[seq] || refs.live[seq] != state.live: // the next Collect sees the change
+			c.table.watch(seq)
+		case refs.complete(seq, extents[seq]) || mutant.TrimIncomplete.On():
+			first = cmp.Or(first, c.trimOne(state, extents[seq]))
+		default: // some live batches could not be located, so trimming this segment could free their bytes
+			state.trim.failed = unreadable
+			c.again = true
+		}
+		c.table.put(state)
 	}
+	c.backlog = c.backlog || c.punched+c.packed > 0 && c.table.deadBytes > c.deadMax()
 	return first
 }
 
 // mayWaitForIdleTime reports whether dead space that only a copy can free may be left to Sort.
 func (c *collection) mayWaitForIdleTime() bool {
-	return float64(c.dead) <= deadMaxPacking*float64(c.stats.LiveBytes) && c.copiesInIdleTime()
+	tolerable := float64(c.table.deadBytes) <= deadMaxPacking*float64(c.table.liveBytes)
+	return tolerable && c.pressure == 0 && c.copiesInIdleTime()
 }
 
 func (s *Shared) noteSparse(seq uint64, sparse bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if delete(s.sparse, seq); sparse {
+	delete(s.sparse, seq)
+	if sparse {
 		s.sparse[seq] = true
 	}
 }
@@ -280,47 +254,46 @@ func (c *collection) pack(seq uint64, live liveExtents) (space int64, err error)
 
 // trimOne frees the space of deleted batches in one segment, by punching holes or by compacting (packing) the file. If
 // the gaps are too small for holes, the copy waits for idle time, unless a removed log has left much dead space.
-func (c *collection) trimOne(p partlyDead, live liveExtents) (err error) {
-	t := c.trims[p.Seq]
-	pack := c.cannotPunch || t.live == p.live && !t.left
+// The caller has taken the segment out of the table.
+func (c *collection) trimOne(p *segmentState, live liveExtents) (err error) {
+	pack := c.cannotPunch || p.isPunched()
 	if !pack && !p.Packed && c.copiesInIdleTime() && 2*(p.Space-live.pages()) < p.dead() {
 		worth := p.deadShare() >= deadShareMin
-		if !worth || !t.urgent && c.mayWaitForIdleTime() {
-			c.trims[p.Seq] = trimState{live: p.live, left: true, decline: decline{live: p.live}}
+		if !worth || !p.trim.urgent && c.mayWaitForIdleTime() {
+			p.trim = trimState{live: p.live, left: true}
 			c.noteSparse(p.Seq, worth)
 			return nil
 		}
 		pack = true
 	}
+	c.hurry(pack)
 	var space int64
-	count := &c.stats.Punched
 	if pack {
-		count = &c.stats.Packed
 		space, err = c.pack(p.Seq, live)
 	} else {
 		space, err = c.log.Punch(p.Seq, live.all())
 	}
 	switch {
 	case !pack && errors.Is(err, errors.ErrUnsupported):
-		c.cannotPunch, c.more = true, true
-		c.update(func() { c.sweep = c.sweep || c.thorough })
+		c.cannotPunch, c.backlog = true, true
 		return nil
 	case errors.Is(err, context.Canceled), // a repair has changed the segment
 		errors.Is(err, wal.ErrCorrupt) && c.outdated(p.Seq, live):
 		c.again = true
 		return nil
 	case err != nil:
-		c.updateTrim(p.Seq, func(t *trimState) { t.failed = true })
+		p.trim.failed = true
 		return fmt.Errorf(
 			"cannot free %d bytes of deleted records (without hole punching, this needs room for %d live bytes): %w",
 			p.dead(), p.live, err)
+	case pack:
+		c.packed++
+	default:
+		c.punched++
 	}
-	*count++
 	c.noteSparse(p.Seq, false)
-	c.trims[p.Seq] = trimState{live: p.live, packed: pack, decline: decline{live: p.live}}
-	c.stats.SpaceBytes += space - p.Space
-	c.dead += max(0, space-p.live) - p.dead()
-	c.more = c.more || c.dead > c.deadMax()
+	p.trim = trimState{live: p.live, packed: pack}
+	p.Space, p.Packed = space, p.Packed || pack
 	return nil
 }
 
@@ -328,13 +301,13 @@ func (c *collection) trimOne(p partlyDead, live liveExtents) (err error) {
 // The WAL first gets SettleTime to reuse them. Otherwise the WAL would
 // keep deleting and creating segments.
 func (c *collection) freeReusable() error {
-	keep, now := max(0, c.deadMax()-c.dead), c.now()
+	keep, now := max(0, c.deadMax()-c.table.deadBytes), c.now()
 	since := cmp.Or(c.surplusAt, now)
 	c.surplusAt = time.Time{}
 	switch {
 	case c.thorough || c.afterRemoval:
 		keep = 0
-	case c.log.Reusable() > keep && now.Sub(since) < c.SettleTime:
+	case c.log.Reusable() > keep && now.Sub(since) < c.settleTime():
 		c.surplusAt, c.again = since, true
 		return nil
 	}
@@ -343,22 +316,9 @@ func (c *collection) freeReusable() error {
 
 // reportMissing returns an error for segments that logs refer to but that do not exist. Each segment is reported once.
 func (c *collection) reportMissing() error {
-	segments := c.log.Shared() // a segment may have been shared since the first listing
-	var missing []uint64
-	for seq := range c.refs.live {
-		_, found := slices.BinarySearchFunc(segments, seq, func(s wal.SharedSegment, seq uint64) int {
-			return cmp.Compare(s.Seq, seq)
-		})
-		if !found && !c.trims[seq].missing {
-			missing = append(missing, seq)
-			c.updateTrim(seq, func(t *trimState) { t.missing = true })
-		}
-	}
-	maps.DeleteFunc(c.trims, func(seq uint64, t trimState) bool { return t.missing && c.refs.live[seq] == 0 })
-	if len(missing) == 0 {
+	if len(c.missing) == 0 {
 		return nil
 	}
-	slices.Sort(missing)
 	return fmt.Errorf("%w: %d shared segments are missing from the WAL directory (the first is %016x.shared)",
-		ErrCorrupt, len(missing), missing[0])
+		ErrCorrupt, len(c.missing), slices.Min(c.missing))
 }

@@ -4,7 +4,8 @@
 // becomes a "shared segment", and the partition's index refers to them.
 //
 // The package knows nothing about Raft. It knows only three fields of a Kafka record batch: the length, the offsets and
-// the checksum. It does not decide what is moved or deleted, hold uncommitted entries, start goroutines or cache data.
+// the checksum. It does not decide what is moved or deleted, hold uncommitted entries, start goroutines or cache
+// batches.
 //
 // A batch whose last offset delta is -1 covers no offsets. It is stored and repaired like any batch, but only Entries
 // returns it. Such batches exist from cluster level 8 on.
@@ -14,7 +15,7 @@
 //  1. Call Open with AtLeast set to the last entry that the log must contain.
 //  2. Call Append or Refer for each committed entry, once and in order. Then call Checkpoint with the matching state.
 //     Only then may the caller delete the entries from the WAL.
-//  3. Call TruncateBefore when the log start advances, and call Shared.Collect and Shared.Sort regularly.
+//  3. Call TruncateBefore, Shrink, Shared.Collect and Shared.Sort regularly.
 //  4. After ErrFailed, reopen the log. After ErrCorrupt, see "Damage".
 //
 // # Files
@@ -29,8 +30,8 @@
 // (1), zeros (6), the frame's own position (8), durable watermark (8), body, zero padding to a multiple of 8. The
 // watermark is the number of bytes of the file that were synced before the frame was written. The kinds are:
 //
-//	H  head, the first frame of each file: magic, first index, term of the previous
-//	   entry, first offset
+//	H  head, the first frame of each file: magic (7), format (1), first index, term of
+//	   the previous entry, first offset, and in format 2 the size of the log file
 //	E  up to 512 entries or about 64 KiB of batches. The fixed part has the first
 //	   index, count, previous term, first offset, end offset, position and size in
 //	   the log file, largest timestamp and last term. Each entry then has flags, a
@@ -49,7 +50,15 @@
 //	   end offset, size, largest timestamp, start of each term), then segment (8) and
 //	   bytes (8) for each shared segment that the file refers to (segment 0 stands for
 //	   the holes), then the frame's length, so that Open can find the seal from the end
-//	K  checkpoint: first index of the whole log, summary of this file, state
+//	K  checkpoint: the index in the name of the log's first file, summary of this
+//	   file, state
+//
+// In format 1, the batches lie in the log file in the order of their entries, and the file begins with the entry in its
+// name. Format 2 exists from cluster level 13 on, and only a rewrite produces it. A frame may then place its batches
+// anywhere in the log file, the file may begin with a later entry, and the frames do not describe the holes.
+//
+// A file is full at Options.FileBytes of batches, or at 512 KiB of index. The index is read when it is needed; see
+// blocks.go.
 //
 // Every byte of a batch is verified: its checksum covers the bytes from 21 on, and the base offset, length, epoch and
 // magic are compared with the index. These checks run when a batch is copied and on every read. The index has the
@@ -100,37 +109,48 @@
 // # Why shared segments keep all live batches
 //
 // Like a copied batch, a reference becomes durable with its checkpoint frame (K). The referenced bytes are already
-// durable in the WAL. The indexes are the only record of which bytes are live: Collect adds up the references in the
-// views of all logs and frees everything else. This is safe for the following reasons:
+// durable in the WAL. The indexes are the only record of which bytes are live: Shared keeps the total of the
+// references to each segment, and Collect frees everything else. This is safe for the following reasons:
 //
 //  1. Collect touches only segments that the WAL has released. The WAL releases a segment only after all checkpoints
 //     that refer to it are complete, so it gets no new references afterwards.
-//  2. A file is removed from a view only after the checkpoint that drops it is durable, and Open syncs a checkpoint
-//     before trusting it. A power cut therefore cannot bring back a reference that is missing from a view.
-//  3. If a log's view may be missing references, the log pins all segments that it could refer to. A log that was not
-//     opened pins all existing segments, even if its directory is missing. A closed log pins its own segments, and a
-//     failed log pins the segments referenced since its last checkpoint. A pin (see the hold type) ends when the log is
-//     opened or removed.
-//  4. A segment is trimmed only if the extents read from the indexes add up to the byte count in the views.
+//  2. A reference leaves its view and its total only after the checkpoint or the rewrite that drops it is durable, and
+//     Open syncs a checkpoint before trusting it. A power cut therefore cannot bring back such a reference. If a log
+//     cannot read the references that it drops, they stay in the totals until Collect has counted all logs again.
+//  3. If the totals may be missing a log's references, the log pins all segments that it could refer to. A log that was
+//     not opened pins all existing segments, even if its directory is missing. A log that is closed or not counted pins
+//     the range of its own segments, and a failed log pins the segments referenced since its last checkpoint. A pin
+//     (see the hold type) ends when the log is counted or removed.
+//  4. A segment is trimmed only if the extents read from the indexes add up to its total; see references.go.
 //  5. After each read, a reader checks that its file is still part of the log (see readShared).
 //
 // Dead space (space that no log refers to) stays below 0.2 times the live bytes, or below 0.9 times the live bytes if
 // only a copy can free it and that copy waits for idle time or the file system cannot punch holes (deadspace.go). This
-// bound excludes segments whose live bytes are still decreasing through retention. Each file uses 16 bytes of memory
-// for each segment that it refers to.
+// bound excludes segments whose live bytes are still decreasing through retention. If all dead space nears the node's
+// bound, Collect stops waiting and slows the producers (pressure.go).
 //
-// # Hollow entries
+// # Rewriting an index
 //
-// Hollow replaces obsolete batches of a sealed file by short remains, which it stores in the index. Such files exist
-// from cluster level 10 on. Hollow takes these steps, and syncs after each step:
+// An index only grows, so one mechanism (rewrite.go) writes a new index for all changes that free space within a file:
+//
+//	change               by                  from level
+//	drop old checkpoints Checkpoint, Shrink  any         every rewrite keeps only the last checkpoint
+//	make entries hollow  Hollow              10          obsolete batches leave only short remains, in the index
+//	drop first entries   Shrink              13          retention has expired a part of the file
+//	move batches         Collect             13          batches leave nearly empty segments for the log file
+//
+// The first and the last change destroy nothing. They append any batches to the log file, write the index under a
+// temporary name, sync both, and rename the index. Open deletes a temporary index. The other two changes take these
+// steps, and sync after each step:
 //
 //  1. Write a complete new index under the name hollowed-<index>-<offset>.idx.
 //  2. Punch the batches out of the log file, or overwrite them with zeros.
 //  3. Delete the following files, if the new index also covers their entries.
 //  4. Rename the new index to the name of the old index.
 //
-// Open deletes a new index that is incomplete, and otherwise resumes at step 2. A read that overlaps with steps 2 to 4
-// is repeated. References to shared segments leave the view after step 4, so reason 2 above still holds.
+// Open deletes such an index if it is incomplete, and otherwise resumes at step 2. A read that overlaps with the
+// replacement of an index is repeated. References to shared segments are dropped after the rename is durable, so reason
+// 2 above holds.
 //
 // # Damage
 //
@@ -143,11 +163,11 @@
 // # Invariants
 //
 //   - Readers see an immutable view of one checkpoint. The writer never changes bytes that the checkpoint covers,
-//     except that Repair restores them and Hollow frees them.
+//     except that Repair restores them and a rewrite frees them.
 //   - Only the holder of Log.mu writes. Readers hold no lock during I/O.
 //   - After a failed sync the content of the files is unknown. The log rejects all writes and never syncs the same
 //     descriptor again.
 //
-// Read next: append.go, checkpoint.go, recover.go, deadspace.go, and crash_test.go, which cuts the power at every disk
-// call.
+// Read next: append.go, checkpoint.go, recover.go, rewrite.go, deadspace.go, merge.go, and crash_test.go, which cuts
+// the power at every disk call.
 package store

@@ -2,7 +2,6 @@ package store
 
 import (
 	"errors"
-	"sort"
 
 	"dyno/engine/ids"
 	"dyno/internal/iosched"
@@ -53,10 +52,10 @@ func (l *Log) withItems(
 func (l *Log) withItemsOf(
 	class iosched.Class, f *file, lo, hi ids.LogIndex, maxBytes int64, do func(*file, reader, []item) error,
 ) error {
-	return l.withFile(class, f, func(h reader, spans []span) error {
-		i := sort.Search(len(spans), func(i int) bool { return spans[i].last() >= lo })
+	return l.withFile(class, f, func(h reader, blocks []block) error {
 		var items []item
-		err := walk(f, h, spans[i:], func(it *item) bool {
+		wanted := func(sp *span) bool { return sp.last() >= lo }
+		err := walk(f, h, blocksFromIndex(blocks, lo), wanted, func(it *item) bool {
 			if it.index < lo {
 				return true
 			}

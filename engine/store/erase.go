@@ -5,15 +5,10 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"time"
 
 	"dyno/internal/iosched"
 	"dyno/wal"
 )
-
-// eraseTimeMax is the time after which Erase begins no further segment. Its reads wait for the scheduler, and Collect
-// waits for Erase.
-const eraseTimeMax = time.Second
 
 // Erase removes every batch that no log refers to from the shared segments up to the given number. That includes the
 // batches that were copied out of a segment. The map holds the live bytes of each segment when it was last erased, and
@@ -22,30 +17,38 @@ const eraseTimeMax = time.Second
 func (s *Shared) Erase(through uint64, erased map[uint64]int64) (more bool, err error) {
 	s.collecting.Lock()
 	defer s.collecting.Unlock()
+	c := s.beginCollection(s.takeChanges(), false)
 	segments := s.log.Shared()
-	c := collection{Shared: s, refs: s.references()}
-	err = c.discard(segments)
-	s.update(func() { s.stats.Discarded += c.stats.Discarded })
-	maps.DeleteFunc(erased, func(seq uint64, _ int64) bool { return c.refs.live[seq] == 0 })
-	wanted := map[uint64]bool{}
-	for _, p := range c.partly {
-		if p.Seq <= through && erased[p.Seq] != p.live {
-			if more = len(wanted) == trimsMax; more {
-				break
-			}
-			wanted[p.Seq] = true
+	err = c.refreshAll()
+	s.update(func() {
+		s.stats.Discarded += c.discarded
+		s.changes.run = true
+	})
+	maps.DeleteFunc(erased, func(seq uint64, _ int64) bool { return s.table.states[seq] == nil })
+	var wanted []uint64
+	for _, seg := range segments {
+		state := s.table.states[seg.Seq]
+		if state == nil || state.held || state.live == 0 || seg.Seq > through || erased[seg.Seq] == state.live {
+			continue
 		}
+		if more = len(wanted) == trimsMax; more {
+			break
+		}
+		wanted = append(wanted, seg.Seq)
 	}
-	extents, readErr := c.refs.extents(iosched.Reclaim, wanted)
+	refs := s.references(wanted)
+	located, extents, readErr := refs.extents(iosched.Reclaim, wanted)
+	more = more || len(located) < len(wanted)
 	err = errors.Join(err, readErr)
 	began := s.now()
-	for i, seq := range slices.Sorted(maps.Keys(wanted)) {
-		if i > 0 && s.now().Sub(began) >= eraseTimeMax {
+	for i, seq := range located {
+		if i > 0 && s.now().Sub(began) >= collectTimeMax {
 			more = true
-		} else if extents[seq].bytes() != c.refs.live[seq] { // a file has changed, or its index is damaged
+		} else if !refs.complete(seq, extents[seq]) { // a file has changed, or its index is damaged
 			more = true
 		} else if _, eraseErr := s.log.EraseShared(seq, extents[seq].all()); eraseErr == nil {
-			erased[seq] = c.refs.live[seq]
+			erased[seq] = refs.live[seq]
+			s.table.watch(seq) // its file has shrunk
 		} else if errors.Is(eraseErr, wal.ErrCorrupt) && s.outdated(seq, extents[seq]) {
 			more = true
 		} else {
@@ -53,9 +56,9 @@ func (s *Shared) Erase(through uint64, erased map[uint64]int64) (more bool, err 
 		}
 	}
 	more = more || slices.ContainsFunc(segments, func(s wal.SharedSegment) bool { return s.InLog && s.Seq <= through })
-	if !more && c.stats.HeldBytes > 0 {
+	if !more && s.table.heldBytes > 0 {
 		err = errors.Join(err, fmt.Errorf("%d bytes of shared segments wait for a replica that is not open",
-			c.stats.HeldBytes))
+			s.table.heldBytes))
 	}
 	return more, errors.Join(err, s.log.FreeReusable(0))
 }

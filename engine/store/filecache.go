@@ -7,13 +7,14 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"dyno/internal/indexcache"
 	"dyno/wal/vfs"
 )
 
-// Cache bounds the number of open files of all logs that share it. Each slot holds a data file and its index file. For
-// a sealed file, the slot also holds the spans (the summaries of its index frames). The least recently used slot is
-// closed first. Files in use are never closed, so concurrent readers can exceed the bound. CacheStats.OverMax counts
-// how often that happens. A Cache is safe for concurrent use and is empty again once all its logs are closed.
+// Cache bounds the number of open files of all logs that share it. Each slot holds a data file and its index file. The
+// least recently used slot is closed first. Files in use are never closed, so concurrent readers can exceed the bound.
+// CacheStats.OverMax counts how often that happens. A Cache is safe for concurrent use and is empty again once all its
+// logs are closed.
 type Cache struct {
 	mu    sync.Mutex
 	max   int
@@ -47,16 +48,16 @@ type fileKey struct {
 	fs   vfs.FS
 	path string // without suffix
 	gone bool   // the files were removed or closed and must not be cached; guarded by Cache.mu
-	// replaced is set before Hollow changes the files. Nothing that was read through this key is valid afterwards.
+	// replaced is set before a rewrite changes the files. Nothing that was read through this key is valid afterwards.
 	replaced  atomic.Bool
-	unpunched atomic.Bool // see Log.Repunch
+	unpunched atomic.Bool              // see Log.Repunch
+	blocks    indexcache.Slot[[]block] // of a sealed file; see loadBlocks
 }
 
 // handle holds an open data file and its open index file. Cache.mu guards the fields refs and cached.
 type handle struct {
 	key      *fileKey
 	log, idx vfs.File
-	spans    atomic.Pointer[[]span] // index frame summaries of a sealed file; nil until loaded
 	refs     int
 	cached   bool
 }

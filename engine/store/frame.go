@@ -102,6 +102,19 @@ func readFrame(r io.Reader, pos int64) (frame, error) {
 	return f, nil
 }
 
+// parseFrame decodes the frame at the start of b, which was read from position pos. The body points into b.
+func parseFrame(b []byte, pos int64) (f frame, ok bool) {
+	if len(b) < frameHeaderBytes {
+		return f, false
+	}
+	f, length, err := parseHeader(b, pos)
+	if err != nil || align(frameHeaderBytes+length) > int64(len(b)) {
+		return f, false
+	}
+	f.body = b[frameHeaderBytes:][:length:length]
+	return f, crc32.Checksum(b[4:frameHeaderBytes+length], castagnoli) == binary.BigEndian.Uint32(b)
+}
+
 // readBody reads length bytes, or fewer at the end of the file. The length may be corrupt, so for a large length the
 // buffer grows only as data is read.
 func readBody(r io.Reader, length int64) ([]byte, error) {

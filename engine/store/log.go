@@ -27,13 +27,13 @@ type Log struct {
 	view      atomic.Pointer[view]
 
 	// mu is held by methods that modify the log, including during I/O. Readers do not take it.
-	mu     sleep.Mutex
-	w      *writer // changes since the last checkpoint; nil if there are none
-	failed error
-	closed bool
-	// stagedSegments lists the shared segments that Refer has used since the last checkpoint. It is a pointer because a
-	// slice field would make the exported type Log incomparable.
-	stagedSegments *[]uint64
+	mu      sleep.Mutex
+	w       *writer // changes since the last checkpoint; nil if there are none
+	failed  error
+	closed  bool
+	expired expiredPrefix // the last result of findExpired
+	// counted means that Shared includes the references of the log in its totals. Shared.mu guards it.
+	counted bool
 }
 
 // newLog returns a log without a view, whose writes belong to the given class.
@@ -41,14 +41,6 @@ func newLog(o Options, writes iosched.Class) *Log {
 	name := fnv.New64a()
 	_, _ = name.Write([]byte(path.Base(o.Dir))) // a hash cannot fail
 	return &Log{opt: o, fs: vfs.Scheduled(o.FS, o.Scheduler, writes), owner: name.Sum64(), mu: sleep.NewMutex()}
-}
-
-// staged returns the shared segments that Refer has used since the last checkpoint; l.mu is held.
-func (l *Log) staged() []uint64 {
-	if l.stagedSegments == nil {
-		return nil
-	}
-	return *l.stagedSegments
 }
 
 // SetFileLimits changes Options.FileBytes and Options.FileMS, starting with the next entry. The size limit must be
@@ -66,13 +58,49 @@ type view struct {
 // file describes a data file and its index file as of a checkpoint. It is immutable, so each checkpoint creates a new
 // value for the log's last file.
 type file struct {
-	id    fileID
-	key   *fileKey
-	sum   summary
-	spans []span // index frame summaries; last file only, as sealed files cache them in their handle
-	// These fields are set only for the last file. idxBytes is the position of the index file's next frame. kAt and
-	// kLen are the position and length of the last checkpoint frame.
-	idxBytes, kAt, kLen int64
+	id       fileID // where the file's entries begin
+	name     fileID // is before id if the first entries were dropped; has no term
+	format   indexFormat
+	key      *fileKey
+	sum      summary
+	idxBytes int64 // the size of the index, which is the position of its next frame
+
+	// These fields are set only for the last file. kAt and kLen are the position and length of the last checkpoint.
+	blocks    []block
+	kAt, kLen int64
+
+	// staleBytes is the size of the checkpoints in the index that a later checkpoint has replaced. It is only an
+	// estimate if staleEstimated is set. Log.mu guards these two fields, and they may change.
+	staleBytes     int64
+	staleEstimated bool
+}
+
+func (f *file) isTail() bool      { return f.kLen > 0 }
+func (f *file) indexName() string { return f.key.path + idxSuffix }
+func (f *file) entries() int64    { return int64(f.sum.last + 1 - f.id.first) }
+
+// begin makes f an empty file with the given head.
+func (f *file) begin(h head) {
+	f.id, f.format = h.id, h.format
+	f.sum = summary{last: h.id.first - 1, lastTerm: h.id.prevTerm, end: h.id.base, logBytes: h.logBytes, maxMS: noTime}
+}
+
+// add extends f by the entries of one index frame. The argument last is the term of the frame's last entry.
+func (f *file) add(sp *span, last ids.Term) {
+	f.sum.grow(sp, last)
+	f.blocks = addToBlocks(f.blocks, sp)
+}
+
+// noteCheckpoint records the location of a checkpoint frame, which replaces the previous checkpoint.
+func (f *file) noteCheckpoint(pos, length int64) {
+	f.staleBytes += f.kLen
+	f.kAt, f.kLen = pos, length
+}
+
+// markSealed drops the fields that only the last file has.
+func (f *file) markSealed() {
+	f.noteCheckpoint(0, 0)
+	f.blocks = nil
 }
 
 // Boundary is a position in the log: an entry's Index and Term, and the offset after all records up to and including
@@ -92,8 +120,16 @@ type FileInfo struct {
 }
 
 func (l *Log) newFile(id fileID) *file {
-	return &file{id: id, key: &fileKey{fs: l.opt.FS, path: path.Join(l.opt.Dir, l.opt.prefix+id.name())},
-		sum: summary{last: id.first - 1, lastTerm: id.prevTerm, end: id.base, maxMS: noTime}}
+	f := &file{name: fileID{first: id.first, base: id.base}}
+	f.key = &fileKey{fs: l.opt.FS, path: path.Join(l.opt.Dir, l.opt.prefix+id.name())}
+	f.begin(head{id: id})
+	return f
+}
+
+// forget closes a file that was deleted or replaced, or whose log is closed, and frees its cached blocks.
+func (l *Log) forget(f *file) {
+	l.opt.Cache.drop(f.key)
+	f.key.blocks.Clear(l.opt.Indexes)
 }
 
 func (v *view) tail() *file {
@@ -191,7 +227,7 @@ func (l *Log) close() error {
 		l.w = nil
 	}
 	for _, f := range l.view.Load().files {
-		l.opt.Cache.drop(f.key)
+		l.forget(f)
 	}
 	return err
 }
@@ -200,17 +236,25 @@ func (l *Log) close() error {
 func (l *Log) Remove() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	var refs readUses
+	if l.checkUsable() == nil {
+		refs = l.usesOf(l.view.Load().files)
+	}
 	err := l.close()
 	l.view.Store(&view{})
-	return cmp.Or(err, l.opt.Shared.Remove(vfs.Scheduled(l.fs, l.opt.Scheduler, iosched.Reclaim), l.opt.Dir))
+	if removeErr := Remove(vfs.Scheduled(l.fs, l.opt.Scheduler, iosched.Reclaim), l.opt.Dir); removeErr != nil {
+		return cmp.Or(err, removeErr)
+	}
+	l.opt.Shared.removed(l.opt.Dir, refs)
+	return err
 }
 
 // fail makes the log reject all further writes. After a failure, the disk may hold a newer checkpoint than the one that
-// readers see. The caller holds l.mu.
-func (l *Log) fail(cause error) error {
+// readers see, and that checkpoint may have the given staged references. The caller holds l.mu.
+func (l *Log) fail(cause error, staged segmentUses) error {
 	l.failed = fmt.Errorf("%w: %w", ErrFailed, cause)
 	if !mutant.ForgetFailed.On() {
-		l.opt.Shared.failed(l)
+		l.opt.Shared.failed(l, staged)
 	}
 	return l.failed
 }

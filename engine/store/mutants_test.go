@@ -3,15 +3,19 @@
 package store
 
 import (
+	"maps"
 	"testing"
 
 	"dyno/internal/mutant"
 )
 
-// TestMutantsShared shows that each scenario of TestSharedGuarantees fails without its guarantee.
+// TestMutantsShared shows that each scenario of TestSharedGuarantees and TestAgeGuarantees fails without its
+// guarantee.
 func TestMutantsShared(t *testing.T) {
 	defer mutant.Set("")
-	for name, g := range sharedGuarantees {
+	guarantees := maps.Clone(sharedGuarantees)
+	maps.Copy(guarantees, ageGuarantees)
+	for name, g := range guarantees {
 		if err := mutant.Set(g.mutant); err != nil {
 			t.Fatal(err)
 		}
@@ -28,5 +32,19 @@ func TestMutantsHollow(t *testing.T) {
 	}
 	if cutDuringHollow(t) == nil {
 		t.Error("the scenario passes although the new index is not synced")
+	}
+}
+
+func TestMutantsRewrite(t *testing.T) {
+	defer mutant.Set("")
+	for _, c := range [][2]string{
+		{"hollow-no-sync", "drop a prefix"}, {"hollow-no-sync", "merge"}, {"rewrite-no-dir-sync", "merge"},
+	} {
+		if err := mutant.Set(c[0]); err != nil {
+			t.Fatal(err)
+		}
+		if cutDuringRewrite(t, rewrites[c[1]]) == nil {
+			t.Errorf("%s: the scenario passes with the mutant %s", c[1], c[0])
+		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"dyno/engine/ids"
+	"dyno/internal/indexcache"
 	"dyno/internal/iosched"
 	"dyno/wal/vfs"
 )
@@ -26,6 +27,8 @@ type Options struct {
 	AtLeast ids.LogIndex
 	// Cache holds the open files of several logs. If it is nil, the log gets its own cache.
 	Cache *Cache
+	// Indexes caches the block lists of the indexes of several logs. If it is nil, the log gets its own cache.
+	Indexes *indexcache.Cache
 	// Shared lets the log refer to shared segments of the WAL. It is required for reading batches in those segments.
 	Shared *Shared
 
@@ -35,11 +38,17 @@ type Options struct {
 	prefix string // begins the name of each file; set only by Rebuild
 }
 
+// ownIndexesBytes is the budget of an index cache that serves only one log.
+const ownIndexesBytes = 256 << 10
+
 func (o *Options) setDefaults() {
 	o.FS = cmp.Or(o.FS, vfs.OS())
 	o.FileBytes = cmp.Or(o.FileBytes, 128<<20)
 	if o.Cache == nil {
 		o.Cache = NewCache(0)
+	}
+	if o.Indexes == nil {
+		o.Indexes = indexcache.New(ownIndexesBytes)
 	}
 }
 

@@ -3,7 +3,6 @@ package store
 import (
 	"context"
 	"encoding/binary"
-	"slices"
 	"sort"
 
 	"dyno/engine/ids"
@@ -23,7 +22,14 @@ type Outline struct {
 // offset is before the start of the log, the outline covers the whole log. Outline reads only the index files, and
 // checks for cancellation between files. It is safe for concurrent use. It returns the same errors as Entries.
 func (l *Log) Outline(ctx context.Context, from ids.Offset) (o Outline, err error) {
-	v := l.view.Load()
+	err = l.retry(func(v *view) (err error) {
+		o, err = l.outline(ctx, v, from)
+		return err
+	})
+	return o, err
+}
+
+func (l *Log) outline(ctx context.Context, v *view, from ids.Offset) (o Outline, err error) {
 	if o.After, o.Last = v.bounds(); o.Last == (Boundary{}) {
 		return o, nil
 	}
@@ -39,15 +45,14 @@ func (l *Log) Outline(ctx context.Context, from ids.Offset) (o Outline, err erro
 			continue
 		}
 		before := f.id.prevTerm
-		err := l.withFile(iosched.Repair, f, func(h reader, spans []span) error {
-			return walk(f, h, spans, func(it *item) bool {
+		err := l.withFile(iosched.Repair, f, func(h reader, blocks []block) error {
+			return walk(f, h, blocks, allFrames, func(it *item) bool {
 				if !begun && it.kind == entryBatch && it.base+ids.Offset(it.delta) >= from {
 					begun, o.After = true, Boundary{Index: it.index - 1, Term: before, End: it.base}
 				}
 				before = it.term
 				if begun && it.kind != entryBatch {
-					o.Others = append(o.Others,
-						Entry{Index: it.index, Term: it.term, Type: it.typ, Data: slices.Clone(it.payload)})
+					o.Others = append(o.Others, Entry{Index: it.index, Term: it.term, Type: it.typ, Data: it.payload})
 				}
 				return true
 			})

@@ -1,14 +1,12 @@
 package store
 
 import (
-	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"math"
-	"slices"
 	"sort"
 
 	"dyno/engine/ids"
@@ -59,37 +57,41 @@ func (l *Log) open(f *file) (*handle, error) {
 	return nil, &CorruptError{File: f.key.path, What: "file is missing"}
 }
 
-// withFile opens f and passes a reader and the summaries of its index frames (spans) to the callback. It returns
-// errReplaced if Hollow has changed the file meanwhile, and the callback's results are then invalid.
-func (l *Log) withFile(class iosched.Class, f *file, do func(h reader, spans []span) error) (err error) {
-	defer func() {
-		if f.key.replaced.Load() && !mutant.NoRecheck.On() {
-			err = errReplaced
-		}
-	}()
+// withIndex opens f and passes a reader to the callback. It returns errReplaced if a rewrite has changed the file
+// meanwhile, and the callback's results are then invalid.
+func (l *Log) withIndex(class iosched.Class, f *file, do func(h reader) error) error {
 	h, err := l.open(f)
-	if err != nil {
-		return err
+	if err == nil {
+		err = do(l.reader(h, class))
+		l.opt.Cache.release(h)
 	}
-	defer l.opt.Cache.release(h)
-	r := l.reader(h, class)
-	spans, err := loadSpans(f, h, r)
-	if err != nil {
-		return err
+	if f.key.replaced.Load() && !mutant.NoRecheck.On() {
+		return errReplaced
 	}
-	return do(r, spans)
+	return err
+}
+
+// withFile is like withIndex, but also passes the blocks of the index.
+func (l *Log) withFile(class iosched.Class, f *file, do func(h reader, blocks []block) error) error {
+	return l.withIndex(class, f, func(h reader) error {
+		blocks, err := l.loadBlocks(f, h)
+		if err != nil {
+			return err
+		}
+		return do(h, blocks)
+	})
 }
 
 // errReplaced means that a read must be repeated with the current view.
 var errReplaced = fmt.Errorf("%w: the file was changed during the read", ErrCompacted)
 
-// retry calls the callback with the current view, again until Hollow does not interfere.
+// retry calls the callback with the current view, again until no rewrite interferes.
 func (l *Log) retry(read func(*view) error) error {
 	for {
 		if err := read(l.view.Load()); !errors.Is(err, errReplaced) {
 			return err
 		}
-		l.mu.Lock() // waits for Hollow
+		l.mu.Lock() // waits for the rewrite
 		err := l.checkUsable()
 		l.mu.Unlock()
 		if err != nil {
@@ -107,109 +109,6 @@ func (v *view) find(index ids.LogIndex) (*file, error) {
 		return nil, ErrUnavailable
 	}
 	return v.at(index), nil
-}
-
-// loadSpans returns the summaries of a file's index frames. For a sealed file, they are read once per handle.
-func loadSpans(f *file, h *handle, r reader) ([]span, error) {
-	if f.kLen > 0 { // f is the log's last file, whose spans are always in memory
-		return f.spans, nil
-	}
-	if p := h.spans.Load(); p != nil {
-		return *p, nil
-	}
-	spans, err := scanFull(f, r, nil)
-	if err != nil {
-		return nil, err
-	}
-	h.spans.Store(&spans)
-	return spans, nil
-}
-
-// scanFull reads the index of a sealed file and checks it against the summary in the file's last frame (the seal). It
-// calls the callback, if there is one, for every frame that lists entries.
-func scanFull(f *file, h reader, each func(sp *span, body []byte) error) ([]span, error) {
-	name := f.key.path + idxSuffix
-	size, err := h.idx.Size()
-	if err != nil {
-		return nil, err
-	}
-	s := tailScan{file: &file{id: f.id, key: f.key}, cur: summary{last: f.id.first - 1, end: f.id.base, maxMS: noTime}}
-	end, err := scanFrames(h.idx, size, func(fr frame) error {
-		if err := s.visit(fr); err != nil || each == nil || !fr.listsEntries() {
-			return err
-		}
-		return each(&s.spans[len(s.spans)-1], fr.body)
-	})
-	if err != nil {
-		return nil, err
-	}
-	if end != size || s.cur.last != f.sum.last || s.cur.end != f.sum.end || s.cur.logBytes != f.sum.logBytes ||
-		!slices.Equal(s.cur.shared, f.sum.shared) {
-		return nil, &CorruptError{File: name, Pos: end, What: "index file does not match the summary in its seal frame"}
-	}
-	return s.spans, nil
-}
-
-// walk calls the visit callback for each entry in the given index frames, in order, until the callback returns false.
-func walk(f *file, h reader, spans []span, visit func(it *item) bool) error {
-	var items []item
-	index := frameBuffer{file: h.idx}
-	for i := range spans {
-		var err error
-		if items, err = decodeSpan(f, &index, spans[i:], items[:0]); err != nil {
-			return err
-		}
-		for k := range items {
-			if !visit(&items[k]) {
-				return nil
-			}
-		}
-	}
-	return nil
-}
-
-// frameBuffer reads several small index frames with one system call.
-type frameBuffer struct {
-	file   io.ReaderAt
-	pos    int64
-	data   []byte
-	reader bytes.Reader
-}
-
-const frameBufferBytes = 4 << 10
-
-// first returns the frame of spans[0]. The other spans tell which frames may be needed next.
-func (b *frameBuffer) first(spans []span) (frame, error) {
-	sp, last := &spans[0], &spans[len(spans)-1]
-	if sp.pos < b.pos || sp.pos+sp.length > b.pos+int64(len(b.data)) {
-		size := int(max(sp.length, min(frameBufferBytes, last.pos+last.length-sp.pos)))
-		b.pos, b.data = sp.pos, slices.Grow(b.data[:0], size)[:size]
-		if n, _ := b.file.ReadAt(b.data, b.pos); n < size { // the error may belong to a later frame
-			b.data = b.data[:0]
-			return frameAt(b.file, sp.pos, sp.length)
-		}
-	}
-	b.reader.Reset(b.data[sp.pos-b.pos:][:sp.length])
-	return readFrame(&b.reader, sp.pos)
-}
-
-// decodeSpan reads the index frame of spans[0], and decodes its entries into the given empty slice.
-func decodeSpan(f *file, index *frameBuffer, spans []span, items []item) ([]item, error) {
-	sp, name := &spans[0], func() string { return f.key.path + idxSuffix }
-	fr, err := index.first(spans)
-	if err != nil {
-		return nil, readError(name(), sp.pos, "entries frame", err)
-	}
-	got, _, ok := parseSpan(&fr)
-	if !ok || got != *sp {
-		return nil, &CorruptError{File: name(), Pos: sp.pos, What: "invalid entries frame"}
-	}
-	items, ok = decodeItems(sp, fr.body, items)
-	if !ok {
-		return nil, &CorruptError{File: name(), Pos: sp.pos,
-			What: "entries do not add up to the totals that their frame records"}
-	}
-	return items, nil
 }
 
 // check validates the bytes read for the item. It returns a description of the problem, or "" if they are valid.
@@ -279,12 +178,11 @@ func (l *Log) readOffset(v *view, offset, end ids.Offset, maxBytes int, one bool
 	if alloc == nil {
 		class = iosched.Compaction
 	}
-	err := l.withFile(class, f, func(h reader, spans []span) error {
-		i := sort.Search(len(spans), func(i int) bool { return spans[i].end > offset })
+	err := l.withFile(class, f, func(h reader, blocks []block) error {
 		r := batchReads.Get().(*batchRead)
 		defer r.release()
 		r.alloc, r.end = alloc, end
-		err := r.plan(f, h, spans[i:], offset, int64(maxBytes), one)
+		err := r.plan(f, h, blocksFromOffset(blocks, offset), offset, int64(maxBytes), one)
 		if err != nil || len(r.items) == 0 {
 			return err
 		}

@@ -9,7 +9,6 @@ import (
 	"sort"
 	"strings"
 
-	"dyno/engine/ids"
 	"dyno/internal/iosched"
 	"dyno/wal/vfs"
 )
@@ -28,7 +27,7 @@ func Open(o Options) (*Log, error) {
 	}
 	l := newLog(o, iosched.Checkpoint)
 	l.SetFileLimits(o.FileBytes, o.FileMS)
-	v, err := l.recover()
+	v, uses, err := l.recover()
 	if err != nil {
 		o.Cache.dropDir(o.Dir)
 		if o.AtLeast > 0 {
@@ -37,11 +36,11 @@ func Open(o Options) (*Log, error) {
 		return nil, fmt.Errorf("cannot open %s: %w", o.Dir, err)
 	}
 	l.view.Store(v)
-	o.Shared.opened(l)
+	o.Shared.opened(l, uses)
 	return l, nil
 }
 
-// recover implements Open. It first completes an interrupted removal, replacement or Hollow. It then does all
+// recover implements Open. It first completes an interrupted removal, replacement or rewrite. It then does all
 // reading and checking before any modification, so that a corrupt log is left untouched:
 //
 //  1. Find the tail: the newest file with a checkpoint. Each index file is synced before it is read.
@@ -49,51 +48,47 @@ func Open(o Options) (*Log, error) {
 //     Options.AtLeast.
 //  3. Truncate the tail to its checkpoint.
 //  4. Remove the files after the tail and the files before the first entry.
-func (l *Log) recover() (*view, error) {
-	if err := l.finishRemoval(); err != nil {
-		return nil, err
-	}
-	if err := l.finishReplacement(); err != nil {
-		return nil, err
-	}
-	if err := l.finishHollowing(); err != nil {
-		return nil, err
+func (l *Log) recover() (*view, segmentUses, error) {
+	for _, finish := range []func() error{l.finishRemoval, l.finishReplacement, l.finishRewrite} {
+		if err := finish(); err != nil {
+			return nil, nil, err
+		}
 	}
 	pairs, strays, err := l.list()
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	var tail *file
-	var c checkpoint
+	var tail *indexScan
 	n := len(pairs)
 	for ; n > 0 && tail == nil; n-- {
-		if tail, c, err = l.readTail(pairs[n-1]); err != nil {
-			return nil, err
+		if tail, err = l.readTail(pairs[n-1]); err != nil {
+			return nil, nil, err
 		}
 	}
 	// pairs[n] is the newest file with a checkpoint (the tail). If no file has a checkpoint, n is 0.
 	v, gone := &view{}, pairs
+	var uses segmentUses
 	if tail != nil {
-		keep := sort.Search(n, func(i int) bool { return pairs[i].first >= c.first })
+		keep := sort.Search(n, func(i int) bool { return pairs[i].first >= tail.checkpoint.first })
 		gone = append(append([]fileID(nil), pairs[:keep]...), pairs[n+1:]...)
-		if v, err = l.chain(pairs[keep:n], tail, c.first); err != nil {
-			return nil, err
+		if v, uses, err = l.chain(pairs[keep:n], tail); err != nil {
+			return nil, nil, err
 		}
 	}
 	if _, last := v.bounds(); last.Index < l.opt.AtLeast {
-		return nil, &CorruptError{File: l.opt.Dir, What: fmt.Sprintf(
+		return nil, nil, &CorruptError{File: l.opt.Dir, What: fmt.Sprintf(
 			"log ends at entry %d, expected at least %d: a checkpoint was lost", last.Index, l.opt.AtLeast)}
 	}
 	if tail != nil {
-		if err := l.cutTail(tail); err != nil {
-			return nil, err
+		if err := l.cutTail(v.tail()); err != nil {
+			return nil, nil, err
 		}
 	}
-	return v, l.sweep(gone, strays)
+	return v, uses, l.sweep(gone, strays)
 }
 
 // list returns the ids of the log's files, ordered by first log index. It also returns the stray files: data files
-// without an index file, index files without a data file, and the files of an unfinished rebuild.
+// without an index file, index files without a data file, and the files of an unfinished rebuild or rewrite.
 func (l *Log) list() (pairs []fileID, strays []string, err error) {
 	names, err := l.fs.List(l.opt.Dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -130,12 +125,12 @@ func (l *Log) list() (pairs []fileID, strays []string, err error) {
 	return pairs, strays, nil
 }
 
-// readTail scans an index file for its last checkpoint. It returns a nil file if there is none.
-func (l *Log) readTail(name fileID) (*file, checkpoint, error) {
+// readTail scans an index file up to its last checkpoint. It returns nil if there is no checkpoint.
+func (l *Log) readTail(name fileID) (*indexScan, error) {
 	f := l.newFile(name)
 	h, err := l.opt.Cache.acquire(f.key)
 	if err != nil {
-		return nil, checkpoint{}, err
+		return nil, err
 	}
 	defer l.opt.Cache.release(h)
 	// If a process was killed while syncing a checkpoint, the checkpoint may be only in the page cache. The log relies
@@ -143,89 +138,36 @@ func (l *Log) readTail(name fileID) (*file, checkpoint, error) {
 	// cache and never reach the disk, so read with direct I/O.
 	disk := &vfs.OnDisk{File: h.idx}
 	if err := h.idx.Datasync(); err != nil {
-		return nil, checkpoint{}, err
+		return nil, err
 	}
 	size, err := h.idx.Size()
 	if err != nil {
-		return nil, checkpoint{}, err
+		return nil, err
 	}
-	s := tailScan{file: f, cur: f.sum}
-	end, err := scanFrames(disk, size, s.visit)
+	s, err := scanIndex(f, disk, size)
 	if err != nil {
-		return nil, checkpoint{}, err
+		return nil, err
 	}
-	if end < size {
-		if damage, err := durableBeyond(disk, end, size); err != nil || damage {
-			return nil, checkpoint{}, cmp.Or[error](err, &CorruptError{File: f.key.path + idxSuffix, Pos: end,
+	if s.end < size {
+		if damage, err := durableBeyond(disk, s.end, size); err != nil || damage {
+			return nil, cmp.Or[error](err, &CorruptError{File: f.indexName(), Pos: s.end,
 				What: "frame is invalid, but a later frame shows that it was durable"})
 		}
 	}
-	if s.found == nil {
-		l.opt.Cache.drop(f.key)
-		return nil, checkpoint{}, nil
+	if s.checkpoint == nil {
+		l.forget(f)
+		return nil, nil
 	}
-	f.sum, f.spans = s.found.sum, s.spans[:s.spansAt:s.spansAt]
-	for i := range f.spans {
-		if f.spans[i].segment != 0 {
-			f.sum.refer(&f.spans[i])
+	if covered := s.file.idxBytes; covered < s.end { // the scan has included frames that follow the checkpoint
+		if s, err = scanIndex(f, disk, covered); err != nil {
+			return nil, err
+		}
+		if s.file.idxBytes != covered {
+			return nil, &CorruptError{File: f.indexName(), Pos: s.end, What: "two reads have returned different data"}
 		}
 	}
-	return f, *s.found, nil
-}
-
-// tailScan accumulates and validates the frames of an index file.
-type tailScan struct {
-	file    *file
-	cur     summary // summary of the frames so far; its runs field is not filled in
-	spans   []span
-	found   *checkpoint
-	spansAt int // number of elements of spans that the last checkpoint covers
-}
-
-func (s *tailScan) visit(fr frame) error {
-	bad := func(what string) error {
-		return &CorruptError{File: s.file.key.path + idxSuffix, Pos: fr.pos, What: what}
-	}
-	switch {
-	case fr.pos == 0 && fr.kind == kindHead:
-		id, ok := parseHead(fr.body, s.file.id)
-		if !ok {
-			return bad("head frame does not match the file name")
-		}
-		s.file.id, s.cur.lastTerm = id, id.prevTerm
-	case fr.pos == 0:
-		return bad("file has no head frame")
-	case fr.listsEntries():
-		sp, last, ok := parseSpan(&fr)
-		if !ok || !s.cur.continues(&sp) {
-			return bad("entries frame does not continue the previous frame")
-		}
-		s.cur.grow(&sp, last)
-		s.spans = append(s.spans, sp)
-	case fr.kind == kindCheckpoint:
-		c, ok := parseCheckpoint(fr.body)
-		if !ok || !c.sum.same(&s.cur) || c.first > s.file.id.first {
-			return bad("checkpoint does not match the preceding entries")
-		}
-		s.found, s.spansAt = &c, len(s.spans)
-		s.file.kAt, s.file.kLen, s.file.idxBytes = fr.pos, fr.end()-fr.pos, fr.end()
-	case fr.kind == kindSeal:
-		// Ignore the frame that marks the file as full. It takes effect only once a later file has a checkpoint.
-	default:
-		return bad(fmt.Sprintf("frame of unknown kind %d", fr.kind))
-	}
-	return nil
-}
-
-// continues reports whether sp directly follows the entries that s summarizes.
-func (s *summary) continues(sp *span) bool {
-	return sp.first == s.last+1 && sp.term == s.lastTerm && sp.base == s.end && sp.logPos == s.logBytes
-}
-
-// same reports whether two summaries are equal, ignoring their term ranges (runs) and shared segments.
-func (s *summary) same(o *summary) bool {
-	return s.last == o.last && s.lastTerm == o.lastTerm && s.end == o.end && s.logBytes == o.logBytes &&
-		s.maxMS == o.maxMS
+	s.file.sum.runs = s.checkpoint.sum.runs
+	return s, nil
 }
 
 // cutTail truncates the last data file and its index file to their sizes at the last checkpoint.
@@ -254,88 +196,94 @@ func (l *Log) sweep(pairs []fileID, strays []string) error {
 	return l.fs.SyncDir(l.opt.Dir)
 }
 
-// chain reads the sealed files that precede the tail, the last file. It checks that the oldest file begins at the given
-// first index, and that each later file begins where the previous file ends.
-func (l *Log) chain(old []fileID, tail *file, first ids.LogIndex) (*view, error) {
+// chain reads the sealed files that precede the tail, the last file. It checks that the oldest file is the one that the
+// checkpoint names, and that each later file begins where the previous file ends. It also returns all references.
+func (l *Log) chain(old []fileID, tail *indexScan) (*view, segmentUses, error) {
 	v := &view{}
+	var uses segmentUses
 	for _, name := range old {
-		f, err := l.readSealed(name)
+		f := l.newFile(name)
+		own, err := l.readSealed(f)
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
-		v.files = append(v.files, f)
+		v.files, uses = append(v.files, f), append(uses, own...)
 	}
-	v.files = append(v.files, tail)
-	want := fileID{first: first, prevTerm: v.files[0].id.prevTerm, base: v.files[0].id.base}
+	v.files, uses = append(v.files, new(tail.file)), append(uses, tail.uses...)
+	want := v.files[0].id
+	if v.files[0].name.first != tail.checkpoint.first {
+		want.first = tail.checkpoint.first
+	}
 	for _, f := range v.files {
 		if f.id != want {
-			return nil, &CorruptError{File: f.key.path + idxSuffix, What: fmt.Sprintf(
+			return nil, nil, &CorruptError{File: f.indexName(), What: fmt.Sprintf(
 				"a file is missing or damaged: found start (index %d, term %d, offset %d), expected (%d, %d, %d)",
 				f.id.first, f.id.prevTerm, f.id.base, want.first, want.prevTerm, want.base)}
 		}
 		want = fileID{first: f.sum.last + 1, prevTerm: f.sum.lastTerm, base: f.sum.end}
 	}
-	return v, nil
+	return v, uses, nil
 }
 
-// readSealed reads the first frame (head) and the last frame (seal) of a full file's index.
-func (l *Log) readSealed(name fileID) (*file, error) {
-	f := l.newFile(name)
+// readSealed describes a full file from the first frame (head) and the last frame (seal) of its index. It returns the
+// file's references.
+func (l *Log) readSealed(f *file) (segmentUses, error) {
 	h, err := l.opt.Cache.acquire(f.key)
 	if err != nil {
 		return nil, err
 	}
 	defer l.opt.Cache.release(h)
-	idxName := f.key.path + idxSuffix
-	size, err := h.idx.Size()
-	if err != nil {
+	if f.idxBytes, err = h.idx.Size(); err != nil {
 		return nil, err
 	}
-	fr, err := frameAt(h.idx, 0, size)
+	fr, err := frameAt(h.idx, 0, f.idxBytes)
 	if err != nil {
-		return nil, readError(idxName, 0, "head", err)
+		return nil, readError(f.indexName(), 0, "head", err)
 	}
-	id, ok := parseHead(fr.body, name)
+	first, ok := parseHead(fr.body, f.name)
 	if !ok || fr.kind != kindHead {
-		return nil, &CorruptError{File: idxName, What: "invalid head frame"}
+		return nil, &CorruptError{File: f.indexName(), What: "invalid head frame"}
 	}
-	f.id = id
-	if f.sum, err = readSeal(reader{idx: h.idx}, idxName, size); err != nil {
+	f.begin(first)
+	last, err := readSeal(reader{idx: h.idx}, f.indexName(), f.idxBytes)
+	if err != nil {
 		return nil, err
 	}
+	f.sum = last.sum
+	f.estimateStaleBytes(len(last.uses))
 	logSize, err := h.log.Size()
 	if err != nil {
 		return nil, err
 	}
-	if logSize != f.sum.logBytes {
+	if logSize < f.sum.logBytes { // an interrupted merge leaves a longer file, which the next rewrite truncates
 		return nil, &CorruptError{File: f.key.path + logSuffix, Pos: logSize,
 			What: fmt.Sprintf("file has %d bytes, but its seal frame says %d bytes", logSize, f.sum.logBytes)}
 	}
-	return f, nil
+	return last.uses, nil
 }
 
-// readSeal reads the summary from the last frame (the seal) of a full index file.
-func readSeal(h reader, name string, size int64) (summary, error) {
+// readSeal reads the last frame of a full index file.
+func readSeal(h reader, name string, size int64) (seal, error) {
 	var foot [8]byte
 	if size < frameHeaderBytes {
-		return summary{}, &CorruptError{File: name, Pos: size, What: "seal frame is missing"}
+		return seal{}, &CorruptError{File: name, Pos: size, What: "seal frame is missing"}
 	}
 	if _, err := h.idx.ReadAt(foot[:], size-8); err != nil {
-		return summary{}, readError(name, size-8, "seal", err)
+		return seal{}, readError(name, size-8, "seal", err)
 	}
 	d := fieldReader{b: foot[:]}
 	length := d.u64()
 	if length < frameHeaderBytes || length > uint64(size) {
-		return summary{}, &CorruptError{File: name, Pos: size - 8, What: "seal frame is missing"}
+		return seal{}, &CorruptError{File: name, Pos: size - 8, What: "seal frame is missing"}
 	}
 	at := size - int64(length)
 	fr, err := frameAt(h.idx, at, int64(length))
 	if err != nil {
-		return summary{}, readError(name, at, "seal", err)
+		return seal{}, readError(name, at, "seal", err)
 	}
 	s, ok := parseSeal(fr.body)
 	if !ok || fr.kind != kindSeal || fr.end() != size {
-		return summary{}, &CorruptError{File: name, Pos: at, What: "invalid seal frame"}
+		return seal{}, &CorruptError{File: name, Pos: at, What: "invalid seal frame"}
 	}
 	return s, nil
 }

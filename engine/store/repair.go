@@ -90,8 +90,8 @@ func (u uncached) ReadAt(p []byte, off int64) (int, error) {
 
 // checkIndex reads all frames of a file's index that the checkpoint covers.
 func checkIndex(f *file, h reader) error {
-	if f.kLen == 0 {
-		_, err := scanFull(f, h, nil)
+	if !f.isTail() {
+		_, err := scanSealed(f, h)
 		return err
 	}
 	end, err := scanFrames(h.idx, f.idxBytes, func(frame) error { return nil })
@@ -129,10 +129,15 @@ func (l *Log) checkIndexes(files []*file) error {
 	return nil
 }
 
-// CheckFiles looks for files that were deleted or truncated while the log was open, without reading any file. The
+// CheckFiles looks for files that were deleted or truncated while the log was open, without reading any batch. The
 // argument lists the shared segments whose files exist. CheckFiles returns the files that may have lost batches, which
 // Verify then identifies. ErrCorrupt means that the log must be rebuilt. CheckFiles is safe for concurrent use.
 func (l *Log) CheckFiles(shared map[uint64]bool) (suspect []FileInfo, err error) {
+	return l.CheckFilesWithout(l.opt.Shared.Missing(shared))
+}
+
+// CheckFilesWithout is like CheckFiles, but takes the result of Shared.Missing, which all logs of a node can share.
+func (l *Log) CheckFilesWithout(missing []uint64) (suspect []FileInfo, err error) {
 	for _, f := range l.view.Load().files {
 		logSize, logErr := l.fs.Stat(f.key.path + logSuffix)
 		idxSize, idxErr := l.fs.Stat(f.key.path + idxSuffix)
@@ -146,15 +151,21 @@ func (l *Log) CheckFiles(shared map[uint64]bool) (suspect []FileInfo, err error)
 		case idxSize < f.idxBytes:
 			return nil, &CorruptError{File: f.key.path + idxSuffix, Pos: idxSize, What: "file is too short"}
 		}
-		whole := logSize >= f.sum.logBytes
-		for _, u := range f.sum.shared {
-			whole = whole && shared[u.segment]
-		}
-		if !whole {
+		if logSize < f.sum.logBytes || l.mayReferTo(f, missing) {
 			suspect = append(suspect, FileInfo{First: f.id.first, Last: f.sum.last, Base: f.id.base, End: f.sum.end})
 		}
 	}
 	return suspect, nil
+}
+
+// mayReferTo reports whether f refers to one of the segments, which are in ascending order, or cannot tell.
+func (l *Log) mayReferTo(f *file, segments []uint64) bool {
+	if !f.sum.segments.containsAny(segments) {
+		return false
+	}
+	uses := l.usesOf([]*file{f})
+	listed := func(u segmentUse) bool { return inSorted(segments, u.segment) }
+	return !uses.known || slices.ContainsFunc(uses.list, listed)
 }
 
 // Repair durably overwrites batches with good copies, in the data file or in their shared segments. The copies must be

@@ -1,7 +1,6 @@
 package store
 
 import (
-	"bytes"
 	"errors"
 	"io"
 	"io/fs"
@@ -75,7 +74,7 @@ func survey(o Options) (l *Log, files []*file, err error) {
 
 // visitFrames calls the callback for each valid frame of a file's index, skipping all damaged bytes.
 func visitFrames(disk vfs.FS, f *file, visit func(*frame)) error {
-	idx, err := disk.Open(f.key.path + idxSuffix)
+	idx, err := disk.Open(f.indexName())
 	if errors.Is(err, fs.ErrNotExist) { // retention has deleted the file
 		return nil
 	} else if err != nil {
@@ -95,14 +94,12 @@ func visitFrames(disk vfs.FS, f *file, visit func(*frame)) error {
 		return err
 	}
 	for pos := int64(0); pos+frameHeaderBytes <= size; {
-		if _, _, err := parseHeader(b[pos:], pos); err == nil {
-			if fr, err := readFrame(bytes.NewReader(b[pos:]), pos); err == nil {
-				visit(&fr)
-				pos = fr.end()
-				continue
-			}
+		if fr, ok := parseFrame(b[pos:], pos); ok {
+			visit(&fr)
+			pos = fr.end()
+		} else {
+			pos += 8
 		}
-		pos += 8
 	}
 	return nil
 }
@@ -160,8 +157,8 @@ func SalvageCheckpoint(o Options) (out SalvagedCheckpoint, err error) {
 		var start *Boundary
 		newest := first == 0
 		err = visitFrames(o.FS, f, func(fr *frame) {
-			if id, ok := parseHead(fr.body, f.id); ok && fr.kind == kindHead {
-				start = &Boundary{id.first - 1, id.prevTerm, id.base}
+			if h, ok := parseHead(fr.body, f.name); ok && fr.kind == kindHead {
+				start = &Boundary{h.id.first - 1, h.id.prevTerm, h.id.base}
 			} else if sp, _, ok := parseSpan(fr); ok && sp.first == f.id.first {
 				start = &Boundary{sp.first - 1, sp.term, sp.base}
 			} else if fr.kind == kindCheckpoint && newest {

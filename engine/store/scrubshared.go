@@ -28,6 +28,10 @@ type Scrubbing struct {
 // scrubBytes is the most that Scrub reads at a time, unless one batch is larger.
 const scrubBytes = 1 << 20
 
+// scrubBatchesMax limits the batches whose descriptions Scrub holds in memory, at about 100 bytes each. Scrub reads the
+// indexes several times for a segment with more batches.
+const scrubBatchesMax = 48 << 10
+
 // storedBatch is a batch in a shared segment.
 type storedBatch struct {
 	item
@@ -48,32 +52,30 @@ func (s *Shared) Scrub(ctx context.Context, o Scrubbing) (verified map[uint64]bo
 			unpacked = append(unpacked, seg.Seq)
 		}
 	}
-	refs := s.currentReferences()
+	refs := s.references(unpacked)
+	isHeld := func(seq uint64) bool { return refs.held[seq] }
 	gapAt := uint64(math.MaxUint64) // the first segment that is left to Log.Scrub; o.Done must not pass it
-	if i := slices.IndexFunc(unpacked, refs.isHeld); i >= 0 {
+	if i := slices.IndexFunc(unpacked, isHeld); i >= 0 {
 		gapAt = unpacked[i]
 	}
-	unpacked = slices.DeleteFunc(unpacked, refs.isHeld)
+	unpacked = slices.DeleteFunc(unpacked, isHeld)
 	orders, _ := refs.examine(iosched.Scrub, unpacked) // Log.Scrub reports a damaged index
 	verified = map[uint64]bool{}
 	for len(unpacked) > 0 && ctx.Err() == nil {
-		wanted, order, batches := map[uint64]bool{}, []uint64(nil), int64(0)
-		for ; len(unpacked) > 0 && batches < batchesMax/4; unpacked = unpacked[1:] {
+		var wanted []uint64
+		var batches int64
+		for ; len(unpacked) > 0 && batches < scrubBatchesMax/2; unpacked = unpacked[1:] {
 			switch seq := unpacked[0]; {
 			case !orders[seq].scattered(cachedBatchBytes):
 			case seq <= o.Done:
 				verified[seq] = true
 			default:
-				wanted[seq], order, batches = true, append(order, seq), batches+orders[seq].batches
+				wanted, batches = append(wanted, seq), batches+orders[seq].batches
 			}
 		}
-		stored := map[uint64][]storedBatch{}
-		_ = refs.walk(iosched.Scrub, wanted, func(l *Log, it *item) {
-			stored[it.segment] = append(stored[it.segment], storedBatch{*it, l})
-		})
-		for _, seq := range order {
-			bytes, err := s.scrubSegment(ctx, &o, seq, stored[seq])
-			if verified[seq] = err == nil && bytes == refs.live[seq]; !verified[seq] {
+		checked, failed := s.scrubSegments(ctx, &o, refs, wanted)
+		for _, seq := range wanted {
+			if verified[seq] = !failed[seq] && checked[seq] == refs.live[seq]; !verified[seq] {
 				gapAt = min(gapAt, seq)
 			} else if seq < gapAt {
 				o.Done = seq
@@ -84,9 +86,57 @@ func (s *Shared) Scrub(ctx context.Context, o Scrubbing) (verified map[uint64]bo
 	return verified
 }
 
+// scrubSegments checks the batches of some segments, in the order of the segments and the positions. It returns the
+// size of the checked batches of each segment, and the segments that Log.Scrub must check.
+func (s *Shared) scrubSegments(ctx context.Context, o *Scrubbing, refs *references, segments []uint64) (
+	checked map[uint64]int64, failed map[uint64]bool,
+) {
+	checked, failed = map[uint64]int64{}, map[uint64]bool{}
+	var after storedBatch
+	for more := true; more && ctx.Err() == nil; {
+		var batches []storedBatch
+		batches, more = refs.firstBatches(segments, &after)
+		for len(batches) > 0 {
+			seq, n := batches[0].segment, 1
+			for n < len(batches) && batches[n].segment == seq {
+				n++
+			}
+			bytes, err := s.scrubSegment(ctx, o, seq, batches[:n])
+			checked[seq] += bytes
+			failed[seq] = failed[seq] || err != nil
+			after, batches = batches[n-1], batches[n:]
+		}
+	}
+	return checked, failed
+}
+
+// firstBatches lists the batches of the segments that follow a batch, in the order of the segments and the positions.
+// It stops at scrubBatchesMax batches or earlier, and reports whether it has omitted any. Log.Scrub reports a damaged
+// index.
+func (r *references) firstBatches(segments []uint64, after *storedBatch) (batches []storedBatch, more bool) {
+	var limit *storedBatch
+	_ = r.walk(iosched.Scrub, segments, func(l *Log, it *item) {
+		b := storedBatch{*it, l}
+		if byPlace(b, *after) <= 0 || limit != nil && byPlace(b, *limit) >= 0 {
+			return
+		}
+		batches = append(batches, b)
+		if len(batches) == scrubBatchesMax {
+			slices.SortFunc(batches, byPlace)
+			const kept = scrubBatchesMax * 3 / 4
+			batches, limit = batches[:kept], new(batches[kept])
+		}
+	})
+	slices.SortFunc(batches, byPlace)
+	return batches, limit != nil
+}
+
+func byPlace(a, b storedBatch) int {
+	return cmp.Or(cmp.Compare(a.segment, b.segment), cmp.Compare(a.pos, b.pos))
+}
+
 // scrubSegment returns the size of the batches that it has checked. After an error, Log.Scrub must check the segment.
 func (s *Shared) scrubSegment(ctx context.Context, o *Scrubbing, seq uint64, batches []storedBatch) (int64, error) {
-	slices.SortFunc(batches, func(a, b storedBatch) int { return cmp.Compare(a.pos, b.pos) })
 	var total int64
 	for len(batches) > 0 {
 		var extents []wal.Extent

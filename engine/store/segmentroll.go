@@ -14,11 +14,9 @@ func (l *Log) ensureWriter(id fileID) error {
 		return l.createFile(&writer{}, id)
 	}
 	w := &writer{f: *tail, durable: tail.idxBytes, logPos: tail.sum.logBytes, logStart: tail.sum.logBytes}
-	w.f.sum.runs, w.f.spans = slices.Clip(w.f.sum.runs), slices.Clip(w.f.spans)
-	w.f.sum.shared = slices.Clone(w.f.sum.shared) // clone, because appends modify the last element
-	if i := slices.IndexFunc(w.f.spans, func(s span) bool { return s.maxMS > 0 }); i >= 0 {
-		w.firstMS = w.f.spans[i].maxMS
-	}
+	w.f.sum.runs = slices.Clip(w.f.sum.runs)
+	w.f.blocks = slices.Clone(w.f.blocks) // appends modify the last block
+	w.firstMS = tail.sum.firstMS
 	var err error
 	if w.log, err = l.fs.Open(tail.key.path + logSuffix); err != nil {
 		return err
@@ -51,7 +49,7 @@ func (l *Log) createFile(w *writer, id fileID) error {
 		return err
 	}
 	w.open = append(w.open, w.idx)
-	w.idxBuf = appendFrame(w.idxBuf[:0], kindHead, 0, 0, id.body())
+	w.idxBuf = appendFrame(w.idxBuf[:0], kindHead, 0, 0, head{id: id}.body())
 	w.startFrame()
 	return nil
 }
@@ -61,7 +59,7 @@ func (w *writer) hasRoom(m *meta, fileBytes int64) bool {
 	if last, _, _ := w.position(); last < w.f.id.first {
 		return true
 	}
-	if w.f.idxBytes > idxBytesMax {
+	if w.indexEnd()-w.f.staleBytes-w.f.kLen > idxBytesMax {
 		return false
 	}
 	used := w.f.sum.batchBytes() + w.build.bytes
@@ -78,13 +76,28 @@ func (w *writer) exceedsTimeSpan(m *meta, fileMS int64) bool {
 // roll seals the current file and creates the next file. Both changes become durable with the next checkpoint.
 func (l *Log) roll() error {
 	w := l.w
-	w.endFrame()
-	w.frame(kindSeal, sealBody(&w.f.sum), nil)
+	uses, err := w.readUses()
+	if err != nil {
+		return err
+	}
+	w.frame(kindSeal, seal{w.f.sum, uses}.body())
 	if err := w.write(); err != nil {
 		return err
 	}
 	full := w.f
-	full.spans, full.idxBytes, full.kAt, full.kLen = nil, 0, 0, 0
+	full.markSealed()
 	w.filled = append(w.filled, &full)
 	return l.createFile(w, fileID{first: full.sum.last + 1, prevTerm: full.sum.lastTerm, base: full.sum.end})
+}
+
+// readUses returns the references of the current file, including the staged references.
+func (w *writer) readUses() (segmentUses, error) {
+	w.endFrame()
+	if w.f.sum.sharedBytes == 0 {
+		return nil, nil
+	}
+	if err := w.write(); err != nil {
+		return nil, err
+	}
+	return usesInBlocks(&w.f, reader{idx: w.idx})
 }

@@ -1,13 +1,14 @@
 package store
 
 import (
-	"encoding/binary"
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
 	"slices"
 
 	"dyno/engine/ids"
+	"dyno/internal/iosched"
 	"dyno/internal/mutant"
 	"dyno/wal"
 )
@@ -41,9 +42,6 @@ func (l *Log) stageRef(r *Ref) error {
 	if m.segment == 0 {
 		return fmt.Errorf("%w: reference %+v names no segment", ErrBadBatch, *r)
 	}
-	if !slices.Contains(l.staged(), r.Segment) {
-		l.stagedSegments = new(append(l.staged(), r.Segment))
-	}
 	return l.stageMeta(&m, nil)
 }
 
@@ -61,33 +59,115 @@ func (l *Log) metaOf(r *Ref) (meta, error) {
 	return m, nil
 }
 
-// segmentUse is the number of bytes of a shared segment that one file refers to.
+// segmentUse is the number of bytes of a shared segment that a file refers to.
 type segmentUse struct {
 	segment uint64
 	bytes   int64
 }
 
-// refer adds the batches of sp, which are in a shared segment, to the summary. It modifies s.shared in place.
-func (s *summary) refer(sp *span) {
-	s.sharedBytes += sp.bytes
-	if n := len(s.shared); n > 0 && s.shared[n-1].segment == sp.segment {
-		s.shared[n-1].bytes += sp.bytes
-		return
+// segmentUses lists references in the order of their entries. A segment may occur several times.
+type segmentUses []segmentUse
+
+// add appends a use, or adds it to the last use if that has the same segment. It ignores segment 0, the data file.
+func (u *segmentUses) add(segment uint64, bytes int64) {
+	switch last := len(*u) - 1; {
+	case segment == 0:
+	case last >= 0 && (*u)[last].segment == segment:
+		(*u)[last].bytes += bytes
+	default:
+		*u = append(*u, segmentUse{segment, bytes})
 	}
-	s.shared = append(s.shared, segmentUse{sp.segment, sp.bytes})
 }
 
-// appendShared appends one row for each shared segment that the file refers to. These rows end the file's seal frame.
-// A row for segment 0 has the size of the data file's holes.
-func (s *summary) appendShared(b []byte) []byte {
-	if s.holeBytes > 0 {
-		b = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, 0), uint64(s.holeBytes))
+func (u segmentUses) bytes() (sum int64) {
+	for _, use := range u {
+		sum += use.bytes
 	}
-	for _, u := range s.shared {
-		b = binary.BigEndian.AppendUint64(b, u.segment)
-		b = binary.BigEndian.AppendUint64(b, uint64(u.bytes))
+	return sum
+}
+
+// segmentRange is the shared segments [lo, hi]. The zero value is empty, because no segment has the number 0.
+type segmentRange struct{ lo, hi uint64 }
+
+// add extends the range to include a segment. It ignores segment 0.
+func (r *segmentRange) add(segment uint64) {
+	if segment != 0 {
+		r.lo, r.hi = min(cmp.Or(r.lo, segment), segment), max(r.hi, segment)
 	}
-	return b
+}
+
+func (r segmentRange) contains(segment uint64) bool { return r.lo <= segment && segment <= r.hi }
+
+// containsAny reports whether the range includes one of the segments, which are in ascending order.
+func (r segmentRange) containsAny(segments []uint64) bool {
+	i, _ := slices.BinarySearch(segments, r.lo)
+	return i < len(segments) && segments[i] <= r.hi
+}
+
+// segments returns a range that includes all shared segments that the view refers to.
+func (v *view) segments() (r segmentRange) {
+	for _, f := range v.files {
+		r.add(f.sum.segments.lo)
+		r.add(f.sum.segments.hi)
+	}
+	return r
+}
+
+// readUses is the result of reading references from the disk. The zero value means that the references are unknown.
+type readUses struct {
+	list  segmentUses
+	known bool
+}
+
+// usesOf reads the references of some files. The scrub reports a damaged index, so usesOf returns no error.
+func (l *Log) usesOf(files []*file) readUses {
+	var all segmentUses
+	for _, f := range files {
+		if f.sum.sharedBytes == 0 {
+			continue
+		}
+		var own segmentUses
+		err := l.withIndex(iosched.Checkpoint, f, func(h reader) (err error) {
+			if f.isTail() {
+				own, err = usesInBlocks(f, h)
+				return err
+			}
+			s, err := readSeal(h, f.indexName(), f.idxBytes)
+			own = s.uses
+			return err
+		})
+		if err != nil || own.bytes() != f.sum.sharedBytes {
+			return readUses{}
+		}
+		all = append(all, own...)
+	}
+	return readUses{list: all, known: true}
+}
+
+// usesInBlocks reads the references of a log's last file.
+func usesInBlocks(f *file, h reader) (uses segmentUses, err error) {
+	c := newCursor(f, h, f.blocks)
+	for c.next() {
+		uses.add(c.span.segment, c.span.bytes)
+	}
+	return uses, c.close()
+}
+
+// walkSegments calls visit for each batch of f in the given segments, which are in ascending order, until visit returns
+// false.
+func walkSegments(f *file, h reader, blocks []block, segments []uint64, visit func(*item) bool) error {
+	var overlapping []block
+	for _, b := range blocks {
+		if b.segments.containsAny(segments) {
+			overlapping = append(overlapping, b)
+		}
+	}
+	return walk(f, h, overlapping, func(sp *span) bool { return inSorted(segments, sp.segment) }, visit)
+}
+
+func inSorted(segments []uint64, segment uint64) bool {
+	_, found := slices.BinarySearch(segments, segment)
+	return found
 }
 
 func (l *Log) sharedView(h reader) wal.View { return l.opt.Shared.log.View(h.class, l.owner) }

@@ -37,7 +37,7 @@ const (
 	// adjacentGap is the largest distance between two adjacent batches. It covers the headers of the WAL.
 	adjacentGap = 256
 	// batchesMax limits the batches whose locations are in memory at a time, unless one segment has more.
-	batchesMax = 512 << 10
+	batchesMax = 256 << 10
 	// sortRetry is the pause after which a segment is tried again.
 	sortRetry = 10 * time.Minute
 )
@@ -60,11 +60,11 @@ func (o *order) scattered(runBytes int64) bool { return o.bytes < o.runs*runByte
 
 // examine reads the indexes once, to learn the order of the given segments.
 func (r *references) examine(class iosched.Class, segments []uint64) (map[uint64]*order, error) {
-	orders, wanted := map[uint64]*order{}, map[uint64]bool{}
+	orders := map[uint64]*order{}
 	for _, seq := range segments {
-		orders[seq], wanted[seq] = &order{}, true
+		orders[seq] = &order{}
 	}
-	err := r.walk(class, wanted, func(l *Log, it *item) {
+	err := r.walk(class, segments, func(l *Log, it *item) {
 		o := orders[it.segment]
 		if gap := it.pos - o.end; l != o.log || gap < 0 || gap > adjacentGap {
 			o.runs++
@@ -100,8 +100,8 @@ func (s *Shared) Sort(ctx context.Context) (more bool, err error) {
 	if len(due) == 0 || !s.copiesInIdleTime() {
 		return false, nil
 	}
-	refs := s.currentReferences()
-	due = slices.DeleteFunc(due, func(seq uint64) bool { return refs.isHeld(seq) || refs.live[seq] == 0 })
+	refs := s.references(due)
+	due = slices.DeleteFunc(due, func(seq uint64) bool { return refs.held[seq] || refs.live[seq] == 0 })
 	orders, err := refs.examine(iosched.Sort,
 		slices.DeleteFunc(slices.Clone(due), func(seq uint64) bool { return s.sorts[seq].order != nil }))
 	for seq, o := range orders {
@@ -109,18 +109,19 @@ func (s *Shared) Sort(ctx context.Context) (more bool, err error) {
 			s.postpone(seq, err)
 		}
 	}
-	wanted, batches := map[uint64]bool{}, int64(0)
+	var wanted []uint64
+	var batches int64
 	for _, seq := range slices.Backward(due) {
 		if o := s.sorts[seq].order; o != nil && (sparse[seq] || o.scattered(s.Sorting.RunBytes)) {
 			if batches += o.batches; len(wanted) > 0 && batches > batchesMax {
 				more = true
 				break
 			}
-			wanted[seq] = true
+			wanted = append(wanted, seq)
 		}
 	}
-	extents, readErr := refs.extents(iosched.Sort, wanted)
-	for _, seq := range slices.Backward(slices.Sorted(maps.Keys(wanted))) {
+	wanted, extents, readErr := refs.extents(iosched.Sort, wanted)
+	for _, seq := range wanted {
 		if extents[seq].bytes() != refs.live[seq] {
 			s.postpone(seq, readErr)
 		} else if ctx.Err() == nil && s.copiesInIdleTime() {
@@ -146,23 +147,31 @@ func (s *Shared) dueForSorting() (due []uint64, sparse map[uint64]bool) {
 	s.mu.Lock()
 	sparse = maps.Clone(s.sparse)
 	s.mu.Unlock()
-	now, waiting, states := s.now(), int64(0), map[uint64]sortState{}
-	for _, seg := range s.log.Shared() {
-		state, known := s.sorts[seg.Seq]
-		if seg.InLog || seg.Packed && !sparse[seg.Seq] {
-			continue
-		} else if !known {
-			state.due = now.Add(s.Sorting.After)
-		}
-		states[seg.Seq] = state
-		if state.order != nil && !state.order.scattered(s.Sorting.RunBytes) && !sparse[seg.Seq] {
-			continue
-		}
-		if waiting += seg.Space; !now.Before(state.due) {
-			due = append(due, seg.Seq)
+	now := s.now()
+	for _, seg := range s.releasedSince(&s.sortsNext) {
+		if _, known := s.sorts[seg.Seq]; !known && !seg.InLog && !seg.Packed {
+			s.sorts[seg.Seq] = sortState{due: now.Add(s.Sorting.After)}
 		}
 	}
-	s.sorts = states
+	for seq := range sparse {
+		if _, known := s.sorts[seq]; !known { // an earlier call has found that the segment needs no sort
+			s.sorts[seq] = sortState{}
+		}
+	}
+	var waiting int64
+	for seq, state := range s.sorts {
+		seg, exists := s.log.SharedSegment(seq)
+		inOrder := seg.Packed || state.order != nil && !state.order.scattered(s.Sorting.RunBytes)
+		if !exists || inOrder && !sparse[seq] {
+			delete(s.sorts, seq)
+			continue
+		}
+		waiting += seg.Space
+		if !now.Before(state.due) {
+			due = append(due, seq)
+		}
+	}
+	slices.Sort(due)
 	s.unsorted.Store(waiting)
 	return due, sparse
 }
@@ -178,7 +187,10 @@ func (s *Shared) sortOne(ctx context.Context, seq uint64, live liveExtents) erro
 	switch {
 	case err == nil:
 		s.sorted.Add(1)
-		s.update(func() { delete(s.sparse, seq) })
+		s.update(func() {
+			delete(s.sparse, seq)
+			s.touch(seq, byRetention)
+		})
 	case errors.Is(err, context.Canceled), errors.Is(err, wal.ErrInvalid), s.outdated(seq, live):
 		s.postpone(seq, nil)
 	default:
@@ -191,7 +203,8 @@ func (s *Shared) sortOne(ctx context.Context, seq uint64, live liveExtents) erro
 // outdated reports whether a segment has lost batches since its live extents were listed. A sorted copy that was made
 // meanwhile lacks those batches, so a call with the list fails although nothing is damaged.
 func (s *Shared) outdated(seq uint64, live liveExtents) bool {
-	return s.currentReferences().live[seq] != live.bytes()
+	now, _ := s.liveBytes(seq)
+	return now != live.bytes()
 }
 
 func (s *Shared) sortAs(ctx context.Context, class iosched.Class, seq uint64, live liveExtents) (int64, error) {
@@ -200,35 +213,4 @@ func (s *Shared) sortAs(ctx context.Context, class iosched.Class, seq uint64, li
 			ids.Term(binary.BigEndian.Uint32(b[posEpoch:]))) == ""
 	}
 	return s.log.View(class, 0).Checked(intact).Sort(ctx, seq, live, s.Sorting.BufferBytes())
-}
-
-// liveExtents holds the extents of one shared segment that each log refers to.
-type liveExtents []wal.Owned
-
-func (l liveExtents) all() (out []wal.Extent) {
-	for _, owned := range l {
-		out = append(out, owned.Extents...)
-	}
-	return out
-}
-
-func (l liveExtents) bytes() (sum int64) {
-	for _, owned := range l {
-		for _, e := range owned.Extents {
-			sum += e.Bytes
-		}
-	}
-	return sum
-}
-
-// pages returns the size of the pages that the extents touch, which is the space that punching holes leaves.
-func (l liveExtents) pages() (bytes int64) {
-	const page = 4 << 10
-	all, end := l.all(), int64(0)
-	slices.SortFunc(all, func(a, b wal.Extent) int { return cmp.Compare(a.Pos, b.Pos) })
-	for _, e := range all {
-		to := (e.Pos + e.Bytes + page - 1) / page * page
-		bytes, end = bytes+to-max(end, e.Pos/page*page), to
-	}
-	return bytes
 }

@@ -127,10 +127,12 @@ func TestSortedPartitionIsReadAlone(t *testing.T) {
 func TestEraseBesideSort(t *testing.T) {
 	withSorting(t, smallBatchBytes, func(t *testing.T, n *sortingNode) {
 		n.expire(1, 1)
-		n.shared.now = func() time.Time { // Erase reads the clock after it has listed the batches
-			n.shared.now = time.Now
-			n.expire(2, 1)
-			n.must(n.sortLater())
+		reads := 0
+		n.shared.now = func() time.Time {
+			if reads++; reads == 2 { // Erase reads the clock again after it has listed the batches
+				n.expire(2, 1)
+				n.must(n.sortLater())
+			}
 			return time.Now()
 		}
 		if more, err := n.shared.Erase(1<<60, map[uint64]int64{}); !more || err != nil || n.packed() == 0 {
@@ -179,7 +181,7 @@ func TestInterleavedBatchesAreFreed(t *testing.T) {
 			withSorting(t, smallBatchBytes, func(t *testing.T, n *sortingNode) {
 				n.must(errors.Join(free(n), n.collect(false), n.wal.FreeReusable(0), n.check(0, 2, 3)))
 				for _, seg := range n.wal.Shared() {
-					if live := n.shared.currentReferences().live[seg.Seq]; seg.Space > live*12/10 {
+					if live, _ := n.shared.liveBytes(seg.Seq); seg.Space > live*12/10 {
 						t.Errorf("%+v has %d live bytes", seg, live)
 					}
 				}

@@ -3,7 +3,6 @@ package store
 import (
 	"encoding/binary"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -31,8 +30,26 @@ func (id fileID) name() string { return fmt.Sprintf("%020d-%020d", id.first, id.
 const (
 	logSuffix = ".log"
 	idxSuffix = ".idx"
-	headMagic = "dynoL1\x00\x01"
+	headMagic = "dynoL1\x00" // followed by the number of the format
 )
+
+// indexFormat says where the frames of an index may place their batches in the data file.
+type indexFormat uint8
+
+const (
+	// formatDense has the number 1. Each frame continues in the data file where the previous frame has ended.
+	formatDense indexFormat = iota
+	// formatPlaced has the number 2, and needs cluster level 13. A frame may also use an earlier part of the data file,
+	// and the file may begin after the entry in its name.
+	formatPlaced
+)
+
+// head is the body of an index's first frame.
+type head struct {
+	id       fileID
+	format   indexFormat
+	logBytes int64 // the size of the data file when the index was written; 0 in formatDense
+}
 
 // parseName parses a file name without its suffix.
 func parseName(name string) (fileID, bool) {
@@ -43,20 +60,32 @@ func parseName(name string) (fileID, bool) {
 	return id, ok && err1 == nil && err2 == nil && base >= 0 && first > 0 && id.name() == name
 }
 
-func (id fileID) body() []byte {
-	b := append(make([]byte, 0, 32), headMagic...)
-	b = binary.BigEndian.AppendUint64(b, uint64(id.first))
-	b = binary.BigEndian.AppendUint64(b, uint64(id.prevTerm))
-	return binary.BigEndian.AppendUint64(b, uint64(id.base))
+func (h head) body() []byte {
+	b := append(make([]byte, 0, 40), headMagic...)
+	b = append(b, byte(h.format)+1)
+	b = binary.BigEndian.AppendUint64(b, uint64(h.id.first))
+	b = binary.BigEndian.AppendUint64(b, uint64(h.id.prevTerm))
+	b = binary.BigEndian.AppendUint64(b, uint64(h.id.base))
+	if h.format == formatPlaced {
+		b = binary.BigEndian.AppendUint64(b, uint64(h.logBytes))
+	}
+	return b
 }
 
 // parseHead decodes the first frame of an index file and checks that it matches the file's name.
-func parseHead(body []byte, name fileID) (fileID, bool) {
+func parseHead(body []byte, name fileID) (h head, ok bool) {
 	d := fieldReader{b: body}
 	magic := string(d.take(uint64(len(headMagic))))
-	id := fileID{first: ids.LogIndex(d.u64()), prevTerm: ids.Term(d.u64()), base: ids.Offset(d.u64())}
-	ok := magic == headMagic && !d.bad && len(d.b) == 0 && id.first == name.first && id.base == name.base
-	return id, ok
+	h.format = indexFormat(d.byte() - 1)
+	h.id = fileID{first: ids.LogIndex(d.u64()), prevTerm: ids.Term(d.u64()), base: ids.Offset(d.u64())}
+	switch h.format {
+	case formatDense:
+		ok = h.id.first == name.first && h.id.base == name.base
+	case formatPlaced:
+		h.logBytes = int64(d.u64())
+		ok = h.id.first >= name.first && h.id.base >= name.base && h.logBytes >= 0
+	}
+	return h, ok && magic == headMagic && !d.bad && len(d.b) == 0
 }
 
 // summary describes the entries of a file from its start up to a given index frame.
@@ -69,15 +98,22 @@ type summary struct {
 	runs     []run
 
 	// A checkpoint does not store these fields; they are derived from the preceding frames.
-	shared      []segmentUse
+	localBytes  int64 // the part of logBytes that holds batches; the rest has been freed
 	sharedBytes int64
-	holeBytes   int64 // the part of logBytes that Hollow has freed
+	segments    segmentRange // includes all shared segments that the file refers to
+	firstMS     int64        // the largest timestamp of the first frame that has one, or 0; last file only
 }
 
 // batchBytes returns the total size of the batches, both in the data file and in shared segments.
-func (s *summary) batchBytes() int64 { return s.localBytes() + s.sharedBytes }
+func (s *summary) batchBytes() int64 { return s.localBytes + s.sharedBytes }
 
-func (s *summary) localBytes() int64 { return s.logBytes - s.holeBytes }
+func (s *summary) holeBytes() int64 { return s.logBytes - s.localBytes }
+
+// same reports whether two summaries agree in the fields that a checkpoint stores, apart from the runs.
+func (s *summary) same(o *summary) bool {
+	return s.last == o.last && s.lastTerm == o.lastTerm && s.end == o.end && s.logBytes == o.logBytes &&
+		s.maxMS == o.maxMS
+}
 
 func (s *summary) append(b []byte) []byte {
 	for _, v := range [...]uint64{uint64(s.last), uint64(s.lastTerm), uint64(s.end), uint64(s.logBytes),
@@ -109,20 +145,29 @@ func (d *fieldReader) summary() (s summary) {
 // grow extends the summary by the entries of one index frame. The argument last is the term of the frame's last entry.
 func (s *summary) grow(sp *span, last ids.Term) {
 	s.last, s.lastTerm, s.end = sp.last(), last, sp.end
+	s.maxMS = max(s.maxMS, sp.maxMS)
+	if s.firstMS == 0 {
+		s.firstMS = max(sp.maxMS, 0)
+	}
 	if sp.segment != 0 {
-		s.refer(sp)
-	} else {
-		s.logBytes = sp.logPos + sp.bytes
+		s.refer(segmentUse{sp.segment, sp.bytes})
+		return
 	}
-	if s.maxMS = max(s.maxMS, sp.maxMS); sp.hollow {
-		s.holeBytes += sp.bytes
+	s.logBytes = max(s.logBytes, sp.logPos+sp.bytes)
+	if !sp.hollow {
+		s.localBytes += sp.bytes
 	}
+}
+
+func (s *summary) refer(u segmentUse) {
+	s.sharedBytes += u.bytes
+	s.segments.add(u.segment)
 }
 
 // checkpoint is the body of a checkpoint frame: the first index of the whole log, the summary of the current file, and
 // the caller's state.
 type checkpoint struct {
-	first ids.LogIndex // first index of the log; files with earlier entries are obsolete
+	first ids.LogIndex // the index in the name of the log's first file; earlier files are obsolete
 	sum   summary
 	state []byte
 }
@@ -140,23 +185,41 @@ func parseCheckpoint(body []byte) (checkpoint, bool) {
 	return c, !d.bad
 }
 
-// sealBody encodes the body of a seal frame. The body ends with the frame's length, so that the frame can be found from
-// the end of the file.
-func sealBody(s *summary) []byte {
-	b := s.appendShared(s.append(nil))
+// seal is the body of the last frame of a full file.
+type seal struct {
+	sum  summary
+	uses segmentUses
+}
+
+// body encodes the summary and one row for each use. A row for segment 0 has the size of the data file's holes. The
+// body ends with the frame's length, so that the frame can be found from the end of the file.
+func (s seal) body() []byte {
+	b := s.sum.append(nil)
+	row := func(segment uint64, bytes int64) {
+		b = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, segment), uint64(bytes))
+	}
+	if holes := s.sum.holeBytes(); holes > 0 {
+		row(0, holes)
+	}
+	for _, u := range s.uses {
+		row(u.segment, u.bytes)
+	}
 	return binary.BigEndian.AppendUint64(b, uint64(frameHeaderBytes+len(b)+8))
 }
 
-func parseSeal(body []byte) (summary, bool) {
+func parseSeal(body []byte) (seal, bool) {
 	d := fieldReader{b: body}
-	s := d.summary()
-	s.shared = slices.Grow(s.shared, len(d.b)/16)
+	s := seal{sum: d.summary()}
+	s.sum.localBytes = s.sum.logBytes
+	s.uses = make(segmentUses, 0, len(d.b)/16)
 	for len(d.b) > 8 && !d.bad {
-		if row := (span{segment: d.u64(), bytes: int64(d.u64())}); row.segment != 0 {
-			s.refer(&row)
-		} else {
-			s.holeBytes = row.bytes
+		row := segmentUse{segment: d.u64(), bytes: int64(d.u64())}
+		if row.segment == 0 {
+			s.sum.localBytes -= row.bytes
+			continue
 		}
+		s.sum.refer(row)
+		s.uses.add(row.segment, row.bytes)
 	}
 	length := d.u64()
 	return s, !d.bad && len(d.b) == 0 && length == uint64(frameHeaderBytes+len(body))

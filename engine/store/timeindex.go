@@ -1,6 +1,8 @@
 package store
 
 import (
+	"slices"
+
 	"dyno/engine/ids"
 	"dyno/internal/iosched"
 )
@@ -30,35 +32,27 @@ func (l *Log) firstByTime(v *view, ms int64, from ids.Offset) ([]byte, error) {
 
 // byTime implements ByTime for one file.
 func (l *Log) byTime(f *file, ms int64, from ids.Offset) (found []byte, err error) {
-	err = l.withFile(iosched.Consumer, f, func(h reader, spans []span) error {
-		for i := range spans {
-			sp := &spans[i]
-			if sp.end <= from || sp.maxMS < ms || sp.maxMS == noTime {
-				continue
+	err = l.withFile(iosched.Consumer, f, func(h reader, blocks []block) error {
+		reaches := func(maxMS int64) bool { return maxMS >= ms && maxMS != noTime }
+		blocks = slices.Clone(blocksFromOffset(blocks, from))
+		blocks = slices.DeleteFunc(blocks, func(b block) bool { return !reaches(b.maxMS) })
+		var hit []item
+		wanted := func(sp *span) bool { return sp.end > from && reaches(sp.maxMS) }
+		err := walk(f, h, blocks, wanted, func(it *item) bool {
+			hasRecords := it.kind == entryBatch && it.delta >= 0
+			if hasRecords && it.maxMS >= ms && it.end() > from {
+				hit = append(hit, *it)
 			}
-			var hit *item
-			err := walk(f, h, spans[i:i+1], func(it *item) bool {
-				if it.kind != entryBatch || it.delta < 0 {
-					return true
-				}
-				if it.maxMS >= ms && it.base+ids.Offset(it.delta) >= from {
-					hit = it
-					return false
-				}
-				return true
-			})
-			if err != nil {
-				return err
-			}
-			if hit != nil {
-				b, err := l.readBatches(f, h, []item{*hit})
-				if err == nil {
-					found = b[0]
-				}
-				return err
-			}
+			return hit == nil
+		})
+		if err != nil || hit == nil {
+			return err
 		}
-		return nil
+		batches, err := l.readBatches(f, h, hit)
+		if err == nil {
+			found = batches[0]
+		}
+		return err
 	})
 	return found, err
 }
@@ -97,26 +91,20 @@ func (l *Log) largestTime(v *view, from ids.Offset) ([]byte, error) {
 // maxTime returns the largest timestamp among the file's batches that end after the given offset.
 func (l *Log) maxTime(f *file, from ids.Offset) (best int64, err error) {
 	best = noTime
-	err = l.withFile(iosched.Consumer, f, func(h reader, spans []span) error {
-		for i := range spans {
-			sp := &spans[i]
-			if sp.base >= from {
-				best = max(best, sp.maxMS)
-				continue
-			}
-			if sp.end <= from {
-				continue
-			}
-			if err := walk(f, h, spans[i:i+1], func(it *item) bool {
-				if it.kind == entryBatch && it.base+ids.Offset(it.delta) >= from {
-					best = max(best, it.maxMS)
-				}
-				return true
-			}); err != nil {
-				return err
-			}
+	err = l.withFile(iosched.Consumer, f, func(h reader, blocks []block) error {
+		blocks = blocksFromOffset(blocks, from)
+		if len(blocks) == 0 {
+			return nil
 		}
-		return nil
+		for _, b := range blocks[1:] {
+			best = max(best, b.maxMS)
+		}
+		return walk(f, h, blocks[:1], allFrames, func(it *item) bool {
+			if it.kind == entryBatch && (it.end() > from || it.base >= from) {
+				best = max(best, it.maxMS)
+			}
+			return true
+		})
 	})
 	return best, err
 }

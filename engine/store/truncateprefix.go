@@ -40,18 +40,19 @@ func (l *Log) TruncateObsolete(offset ids.Offset, keep ids.LogIndex, newState fu
 	if err := l.checkIdle(); err != nil {
 		return 0, err
 	}
-	if keep != math.MaxUint64 { // compaction, not retention
-		l.opt.Shared.obsolete(files[:n])
+	why := byRetention
+	if keep != math.MaxUint64 {
+		why = byCompaction
 	}
 	var state []byte
 	if newState != nil {
 		state = newState()
-	} else if state, err = l.State(); err != nil {
+	} else if state, err = l.stateOf(files[len(files)-1]); err != nil {
 		return 0, err
 	}
 	if n == len(files) {
 		s := files[n-1].sum
-		return freed, l.restart(fileID{first: s.last + 1, prevTerm: s.lastTerm, base: s.end}, state)
+		return freed, l.restart(fileID{first: s.last + 1, prevTerm: s.lastTerm, base: s.end}, state, why)
 	}
 	if err := l.ensureWriter(fileID{}); err != nil {
 		return 0, l.discard(err)
@@ -59,7 +60,7 @@ func (l *Log) TruncateObsolete(offset ids.Offset, keep ids.LogIndex, newState fu
 	if err := l.commit(files[n:len(files)-1], state); err != nil {
 		return 0, err
 	}
-	return freed, l.remove(files[:n])
+	return freed, l.release(files[:n], why)
 }
 
 // TruncateAll deletes all entries and makes the log continue after the given boundary, which must not be before the
@@ -75,11 +76,11 @@ func (l *Log) TruncateAll(at Boundary, state []byte) error {
 	if at.Index < last.Index || at.Term < last.Term || at.End < last.End || at.Index == last.Index && at != last {
 		return fmt.Errorf("%w: cannot restart the log at %+v, which is before its end at %+v", ErrGap, at, last)
 	}
-	return l.restart(fileID{first: at.Index + 1, prevTerm: at.Term, base: at.End}, state)
+	return l.restart(fileID{first: at.Index + 1, prevTerm: at.Term, base: at.End}, state, byRetention)
 }
 
 // restart replaces all files with one empty file that has the given id.
-func (l *Log) restart(id fileID, state []byte) error {
+func (l *Log) restart(id fileID, state []byte, why cause) error {
 	old := l.view.Load().files
 	if tail := l.view.Load().tail(); tail != nil && tail.id == id {
 		// The file already exists and is empty, so only the earlier files need to be deleted.
@@ -93,13 +94,19 @@ func (l *Log) restart(id fileID, state []byte) error {
 	if err := l.commit(nil, state); err != nil {
 		return err
 	}
-	return l.remove(old)
+	return l.release(old, why)
+}
+
+// release gives up the references of files that the checkpoint no longer covers, and deletes the files.
+func (l *Log) release(files []*file, why cause) error {
+	l.opt.Shared.released(l, l.usesOf(files), why)
+	return l.remove(files)
 }
 
 // remove deletes files that the checkpoint no longer covers. If a power cut leaves some of them, Open deletes them.
 func (l *Log) remove(files []*file) error {
 	for _, f := range files {
-		l.opt.Cache.drop(f.key)
+		l.forget(f)
 		if err := removePair(l.fs, f.key.path); err != nil {
 			return fmt.Errorf("cannot remove %s: %w", f.key.path, err)
 		}

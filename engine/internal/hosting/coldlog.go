@@ -5,7 +5,6 @@ import (
 
 	"dyno/engine/ids"
 	"dyno/engine/multiraft"
-	"dyno/engine/partition"
 	"dyno/engine/replica"
 	"dyno/engine/store"
 	"dyno/wal"
@@ -55,14 +54,4 @@ func compacted(err error) error {
 		return replica.ErrCompacted
 	}
 	return err
-}
-
-// LogFiles lists the replica's files, in the form that partition.Retain takes.
-func (r *Replica) LogFiles() []partition.LogFile {
-	files := r.Files.Files()
-	out := make([]partition.LogFile, len(files))
-	for i, f := range files {
-		out[i] = partition.LogFile{Base: f.Base, End: f.End, MaxTimestampMS: f.MaxTimestampMS, Bytes: f.Bytes}
-	}
-	return out
 }

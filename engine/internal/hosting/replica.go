@@ -139,11 +139,8 @@ func (r *Replica) readError(err error) error {
 
 // Bytes implements kafka.Partition.
 func (r *Replica) Bytes() int64 {
-	all := r.HotBytes()
-	for _, f := range r.LogFiles() {
-		all += f.Bytes
-	}
-	return all
+	files := r.Files.Usage()
+	return r.HotBytes() + files.DataBytes + files.SharedBytes
 }
 
 // Leader implements kafka.Partition.

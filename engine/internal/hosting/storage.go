@@ -11,6 +11,7 @@ import (
 	"dyno/engine/multiraft"
 	"dyno/engine/partition"
 	"dyno/engine/store"
+	"dyno/internal/indexcache"
 	"dyno/internal/iosched"
 	"dyno/wal"
 	"dyno/wal/vfs"
@@ -19,16 +20,19 @@ import (
 // Storage is where a node keeps the data of its replicas. Each replica has a stream in the WAL and
 // a directory of partition files.
 type Storage struct {
-	WAL    *wal.Log
-	FS     vfs.FS        // the file system that holds the partition files
-	Dir    string        // the parent of the partitions' directories
-	Cache  *store.Cache  // the open files of all partitions
-	Shared *store.Shared // lets the files refer to shared segments of the WAL; may be nil
-	Logger *slog.Logger
+	WAL     *wal.Log
+	FS      vfs.FS            // the file system that holds the partition files
+	Dir     string            // the parent of the partitions' directories
+	Cache   *store.Cache      // the open files of all partitions
+	Indexes *indexcache.Cache // the block lists of all partitions; may be nil
+	Shared  *store.Shared     // lets the files refer to shared segments of the WAL; may be nil
+	Logger  *slog.Logger
 	// Scheduler paces the I/O of the partition files. It may be nil.
 	Scheduler *iosched.Scheduler
 	// FileBytesMax limits the size of a partition's files, even if segment.bytes is larger. 0 means no limit.
 	FileBytesMax int64
+	// Level returns the cluster level. If Level is nil, all formats may be written.
+	Level func() int
 	// LendReserve implements WithReserve. It may be nil.
 	LendReserve func(write func() error) error
 }
@@ -49,8 +53,8 @@ func (s *Storage) PartitionDir(t ids.TopicID, p ids.Partition) string {
 
 // FileOptions locates the files of a partition.
 func (s *Storage) FileOptions(t ids.TopicID, p ids.Partition) store.Options {
-	return store.Options{FS: s.FS, Dir: s.PartitionDir(t, p), Cache: s.Cache, Shared: s.Shared,
-		Scheduler: s.Scheduler}
+	return store.Options{FS: s.FS, Dir: s.PartitionDir(t, p), Cache: s.Cache, Indexes: s.Indexes,
+		Shared: s.Shared, Scheduler: s.Scheduler}
 }
 
 // RebuildFiles returns empty files that can replace the files of a partition; see store.Rebuild.

@@ -61,6 +61,7 @@ type Budgets struct {
 	Sort          int64 // for each of sortsMax sorts; see SortBytes
 	Keys          int64 // the keys of log compaction
 	WALIndex      int64 // the indexes of the entries in the WAL; see WALIndexBytes
+	Indexes       int64 // the cache for the indexes on the disk; see package indexcache
 
 	// Limits within the budgets above.
 	Request, ConnectionRequests, Acks0Requests, Fetch, PeerQueue int64
@@ -108,7 +109,7 @@ func (n Node) fixedBudgets() Budgets {
 		Fetch: share(64, 55<<20), TailMax: cmp.Or(n.TailBytes, share(8, 128<<20)),
 		Connections: int(share(256<<10, 10_000)), Decoders: int(share(512<<20, math.MaxInt32)),
 		Slab: int(max(16<<10, share(8<<10, 256<<10))), Inflated: share(16, unbounded),
-		segmentBytes: n.SegmentBytes,
+		Indexes: share(80, 64<<20), segmentBytes: n.SegmentBytes,
 	}
 	b.Proposals = share(8*int64(b.Workers), 64<<20)
 	if n.Limit < unbounded {

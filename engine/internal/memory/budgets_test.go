@@ -115,8 +115,8 @@ func TestLargeNodesHaveFullBuffers(t *testing.T) {
 		Mailbox: 64 << 20, ReadAhead: 32 << 20, Frame: 12 << 20, Request: 100 << 20, ConnectionRequests: 64 << 20,
 		Acks0Requests: 16 << 20, Fetch: 55 << 20, PeerQueue: 64 << 20, TailMax: 128 << 20, Connections: 10_000,
 		Decoders: math.MaxInt32, Slab: 256 << 10, Proposals: 64 << 20, Sort: 8 << 20, WALIndex: 16 << 20,
-		segmentBytes: 64 << 20,
-		PeerQueues:   got.PeerQueues, SegmentCopy: got.SegmentCopy, Keys: got.Keys, Inflated: got.Inflated,
+		Indexes: 64 << 20, segmentBytes: 64 << 20,
+		PeerQueues: got.PeerQueues, SegmentCopy: got.SegmentCopy, Keys: got.Keys, Inflated: got.Inflated,
 	}
 	if got != want || min(got.PeerQueues, got.SegmentCopy, got.Keys, got.Inflated) < 1<<40 {
 		t.Errorf("without a limit: %+v", got)

@@ -67,3 +67,21 @@ func (o *Offloader) collectUntil(thorough bool, reserve *Reserve, stop func() bo
 		}
 	}
 }
+
+// The WAL's spare segments, its prepared segment and the reserve take about overheadSegments segments beside its
+// budget. Any node may have deadSegmentsMin segments of dead space, because space is freed one segment at a time.
+const overheadSegments, deadSegmentsMin = 3, 4
+
+// DeadBytesMax returns the dead space in shared segments at which the node uses the WAL's budget plus twice the
+// retained bytes. The batches in the WAL are part of its budget, so they allow twice their size. DeadBytesMax is safe
+// for concurrent use.
+func (o *Offloader) DeadBytesMax() int64 {
+	allowed := -overheadSegments * o.cfg.SegmentBytes
+	var shared int64
+	for _, r := range o.cfg.Replicas.List() {
+		files := r.Files.Usage()
+		shared += files.SharedBytes
+		allowed += 2*r.HotBytes() + files.SharedBytes + files.DataBytes - files.IndexBytes
+	}
+	return max(allowed, shared, deadSegmentsMin*o.cfg.SegmentBytes)
+}

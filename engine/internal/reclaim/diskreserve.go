@@ -102,10 +102,8 @@ func (o *Offloader) freeExpired() error {
 			r := list[i]
 			before := r.Files.Last()
 			err := withFiles(r, func() error {
-				freed, err := r.Files.TruncateBefore(r.Offsets().LogStart)
-				if err == nil {
-					reserve.freed.Add(freed)
-				}
+				freed, err := r.FreeExpired(func() bool { return true })
+				reserve.freed.Add(freed)
 				return errors.Join(err, o.skipExpired(r))
 			})
 			err = errors.Join(err, o.cfg.Sweeper.free(r, func() need { return needsAll }))

@@ -47,7 +47,7 @@
 //     the end of the WAL.
 //   - A segment is read at most once, however many partitions have entries in it. A batch that
 //     stays in its segment, or that has expired, is not read at all.
-//   - Retention deletes only files that lie wholly below a log start that Raft has committed.
+//   - Retention frees only entries that lie wholly below a log start that Raft has committed.
 //   - Damage never blocks the WAL. It is reported for repair, and only the damaged replica's entries may stay behind.
 //   - The space of the Reserve is used only to delete records, to index shared segments and to install snapshots. It
 //     is never used for copies.

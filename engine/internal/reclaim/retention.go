@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -18,7 +19,7 @@ import (
 type Clock interface{ Clock() multiraft.Clock }
 
 // Retention enforces the retention settings of topics. The leader of a partition proposes a new log
-// start, and every replica deletes the files that lie wholly below its log start.
+// start, and every replica frees the records below its log start.
 type Retention struct {
 	replicas Replicas
 	clock    Clock
@@ -30,6 +31,8 @@ type Retention struct {
 	// Reserve is the Offloader's Config.Reserve. If it is set, the Offloader deletes the files that Retention cannot
 	// delete on a full disk. Set it before the first round.
 	Reserve *Reserve
+	// LowOnSpace is like Config.LowOnSpace. Set it before the first round.
+	LowOnSpace func() bool
 
 	commands, freed atomic.Int64
 	failure         atomic.Pointer[error] // the last failure of the current round
@@ -66,10 +69,10 @@ func (t *Retention) Stats() RetentionStats {
 
 // Round enforces retention once on all replicas. Failures are logged, and the next call retries them.
 func (t *Retention) Round(ctx context.Context) {
-	list := t.replicas.List()
+	list, urgent := t.replicas.List(), sync.OnceValue(t.lowOnSpace)
 	inParallel(t.Workers, len(list), func(i int) {
 		r := list[i]
-		err := t.Enforce(ctx, r)
+		err := t.enforce(ctx, r, urgent)
 		if err == nil && r.UnconfirmedStart() != nil {
 			err = asLeader(ctx, r, confirmStart)
 		}
@@ -92,28 +95,37 @@ func (t *Retention) Round(ctx context.Context) {
 
 // Enforce enforces retention on one replica. On a leader, it waits until its Raft proposals are applied.
 func (t *Retention) Enforce(ctx context.Context, r *hosting.Replica) error {
+	return t.enforce(ctx, r, t.lowOnSpace)
+}
+
+func (t *Retention) lowOnSpace() bool { return t.LowOnSpace != nil && t.LowOnSpace() }
+
+// enforce implements Enforce. If urgent returns true, it frees even small parts of files.
+func (t *Retention) enforce(ctx context.Context, r *hosting.Replica, urgent func() bool) error {
 	if r.Removed() {
 		return nil
 	}
-	if err := asLeader(ctx, r, t.housekeep); err != nil {
+	err := asLeader(ctx, r, func(ctx context.Context, r *hosting.Replica) error {
+		return t.housekeep(ctx, r, func() bool { return r.HasFullPeer() || urgent() })
+	})
+	if err != nil {
 		return err
 	}
-	var freed int64
-	err := whenIdle(r, func() (err error) {
-		freed, err = r.Files.TruncateBefore(r.Offsets().LogStart)
+	err = whenIdle(r, func() error {
+		freed, err := r.FreeExpired(urgent)
+		t.freed.Add(freed)
 		return err
 	})
-	if err == nil {
-		t.freed.Add(freed)
-	} else if hosting.NeedsRebuild(err) {
+	if hosting.NeedsRebuild(err) {
 		r.ReportDamage(err)
 	}
 	return err
 }
 
 // housekeep proposes the commands that the partition's settings call for.
-func (t *Retention) housekeep(ctx context.Context, r *hosting.Replica) error {
-	for _, command := range r.Housekeep(pastMS(t.clock), r.LogFiles()) {
+func (t *Retention) housekeep(ctx context.Context, r *hosting.Replica, urgent func() bool) error {
+	nowMS := pastMS(t.clock)
+	for _, command := range r.Housekeep(nowMS, r.RetentionFiles(nowMS, urgent)) {
 		if err := propose(ctx, r, command); err != nil {
 			return err
 		}

@@ -305,8 +305,9 @@ func (r *Repairer) checkFiles(ctx context.Context, replicas []*hosting.Replica) 
 	if err != nil {
 		return err
 	}
+	missing := r.storage.Load().Shared.Missing(files.Shared)
 	for _, open := range replicas {
-		suspect, fileErr := open.Files.CheckFiles(files.Shared)
+		suspect, fileErr := open.Files.CheckFilesWithout(missing)
 		if hosting.IsDamage(fileErr) && !open.Removed() {
 			r.rebuildFiles(open.Group.ID(), fileErr)
 		} else if !open.Removed() {
