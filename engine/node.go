@@ -42,7 +42,7 @@ type Node struct {
 	logger   *slog.Logger // adds the node id to each log message
 	problems *problem.Board
 
-	lastStateBytes atomic.Int64 // see startMemoryLoans
+	lastStateBytes, replicasMax atomic.Int64 // see startMemoryLoans
 
 	// newNode creates the following components. They do no I/O until Open starts them.
 	dir        *datadir.Dir

@@ -48,6 +48,7 @@ func (n *Node) checkSelf(ctx context.Context) {
 func (n *Node) describeSelf() health.Local {
 	l := health.Local{Stopping: n.life.DrainPhase() != nil, DiskFull: n.log.Full(), Controller: n.meta.Controller()}
 	l.ProducersFull = n.replicas.ProducerStats().Percent() >= 100
+	l.ReplicasMax = int(n.replicasMax.Load())
 	l.Disk.Syncs, l.Disk.Bytes, l.Disk.Time = n.log.Work()
 	l.Clients.Received, l.Clients.Sent = n.front.Traffic()
 	return l

@@ -157,7 +157,8 @@ func (n *Node) logSizing() {
 	if c.Limits.MemoryBytes < math.MaxInt64 {
 		n.logger.Info("sized for the memory limit", "limit_bytes", c.Limits.MemoryBytes,
 			"tail_bytes", n.memory.TailMax, "request_bytes_max", c.Limits.RequestBytesMax,
-			"connections_max", c.Limits.ConnectionsMax, "buffer_percent", n.memory.BufferPercent)
+			"connections_max", c.Limits.ConnectionsMax, "replicas_max", n.replicasMax.Load(),
+			"buffer_percent", n.memory.BufferPercent)
 	}
 	if n.memory.Excess > 0 {
 		n.logger.Warn("the budgets exceed the memory limit: lower wal.tail_bytes or limits.request_bytes_max",

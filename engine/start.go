@@ -24,6 +24,7 @@ import (
 	"dyno/engine/internal/leadership"
 	"dyno/engine/internal/lifecycle"
 	"dyno/engine/internal/membership"
+	"dyno/engine/internal/memory"
 	"dyno/engine/internal/metastore"
 	"dyno/engine/internal/peers"
 	"dyno/engine/internal/reclaim"
@@ -148,11 +149,12 @@ func openOnce(c Config) (*Node, error) {
 func newNode(c Config, dir *datadir.Dir) *Node {
 	n := &Node{cfg: c, dir: dir, logger: c.Log.With("node", dir.Node), wake: newWakeups(),
 		replicas: hosting.NewManager(), memory: c.divideMemory()}
+	n.replicasMax.Store(int64(n.memory.ReplicasMax(memory.State{})))
 	n.life = lifecycle.NewState(n.logger)
 	n.reserve = reclaim.NewReserve(c.FS, dir.Path, c.reserves().FileBytes())
 	n.events = events.NewQueue(eventLog{n.logger, n.life, n.wake, c.Listener})
 	meta := metastore.Config{
-		Dir: dir, Now: c.Now, Log: n.logger,
+		Dir: dir, Now: c.Now, Log: n.logger, ReplicasMax: n.replicasMaxOf,
 		State:    metadata.New(metadata.Config{OnChange: n.wake.metadataChanged, BytesMax: n.memory.Metadata}),
 		Static:   map[string]string{"broker.id": strconv.Itoa(int(dir.Node)), "broker.rack": c.Rack},
 		OnDamage: func(err error) { n.repairer.Report(ids.MetadataGroup, err) },

@@ -15,12 +15,8 @@ import (
 // This file collects the counters of all owners of the node's heap and disk. TestOwnersAddUp compares the sums with the
 // real heap and the real files, and fails if a cost below is out of date.
 
-const (
-	// nodeBytes is the heap of a node without topics and clients, and peerBytes is the heap for each other node.
-	nodeBytes, peerBytes = 540 << 10, 150 << 10
-	// metadataFactor is the heap of the metadata as a multiple of its size in a snapshot.
-	metadataFactor = 3
-)
+// nodeBytes is the heap of a node without topics and clients, and peerBytes is the heap for each other node.
+const nodeBytes, peerBytes = 540 << 10, 150 << 10
 
 // usage returns who owns the node's heap and disk. The node must have started.
 func (n *Node) usage() *usage.Report {
@@ -38,8 +34,8 @@ func (n *Node) usage() *usage.Report {
 func (n *Node) heapOwners(log wal.Usage) (l usage.Ledger) {
 	b, front := &n.memory, n.front.Snapshot()
 	l.Add("node", nodeBytes+peerBytes*int64(len(n.meta.OtherNodes())), 0)
-	l.Add("replicas", int64(n.replicas.Len())*memory.ReplicaBytes, 0)
-	l.Add("metadata", n.meta.Image().Bytes()*metadataFactor, b.Metadata*metadataFactor)
+	l.Add("replicas", int64(n.replicas.Len())*memory.ReplicaBytes, n.replicasMax.Load()*memory.ReplicaBytes)
+	l.Add("metadata", n.meta.Image().Bytes()*memory.MetadataFactor, b.Metadata*memory.MetadataFactor)
 	l.Add("producers", n.replicas.ProducerStats().Bytes(), b.Producers)
 	for _, state := range n.groups.Budgets() {
 		l.Add(state.Name, state.Used(), state.Bytes)

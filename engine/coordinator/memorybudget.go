@@ -19,13 +19,20 @@ type Budget struct {
 	Logger *slog.Logger // reports refusals as a problem; may be nil
 
 	used, unlocked, refused atomic.Int64
+	withheldPercent         atomic.Int64 // see Scale
 }
 
 // Used returns the estimated size of the state in bytes.
 func (b *Budget) Used() int64 { return b.used.Load() }
 
 // Limit returns the size from which requests of a priority are refused.
-func (b *Budget) Limit(p Priority) int64 { return b.unlocked.Load() + int64(p)*(b.Bytes/4) }
+func (b *Budget) Limit(p Priority) int64 {
+	limit := b.unlocked.Load() + int64(p)*(b.Bytes/4)
+	return limit - limit/100*b.withheldPercent.Load()
+}
+
+// Scale sets the limits to a percentage of their original sizes. It removes no state.
+func (b *Budget) Scale(percent int64) { b.withheldPercent.Store(100 - percent) }
 
 // Refused returns the number of refusals.
 func (b *Budget) Refused() int64 { return b.refused.Load() }

@@ -44,6 +44,7 @@ var (
 // ProducerBudget limits the memory that the partitions of one node use for producers. It is safe for concurrent use.
 type ProducerBudget struct {
 	max                 int64
+	withheld            atomic.Int64 // see Scale
 	producers, refusals atomic.Int64
 	admitted, refused   atomic.Int64
 	topics              atomic.Pointer[topicTable] // the pointer keeps ProducerBudget comparable
@@ -75,16 +76,22 @@ func NewProducerBudget(bytes int64) *ProducerBudget {
 	return &ProducerBudget{max: bytes / producerMemoryBytes}
 }
 
+// Scale sets the budget to a percentage of its original size. It removes no producer.
+func (b *ProducerBudget) Scale(percent int64) { b.withheld.Store(b.max * (100 - percent) / 100) }
+
+// size returns the number of producers for which the budget has room.
+func (b *ProducerBudget) size() int64 { return b.max - b.withheld.Load() }
+
 // limit returns the use of the budget from which a topic with the given number of producers gets no new producer.
 func (b *ProducerBudget) limit(producers int64) int64 {
-	return b.max + max(0, b.max*reserveEighths/8-producers)
+	return b.size() + max(0, b.size()*reserveEighths/8-producers)
 }
 
 // TopicPercents returns how many percent of its limit each topic has reached, for the topics that get no new producer.
 // The entry for the zero id holds for all other topics. The result is nil if the budget has room for every topic.
 func (b *ProducerBudget) TopicPercents() map[ids.TopicID]int64 {
 	used := b.producers.Load()
-	if used < b.max {
+	if used < b.size() {
 		return nil
 	}
 	percent := func(producers int64) int64 { return 100 * used / max(b.limit(producers), 1) }
@@ -114,7 +121,7 @@ func (s ProducerStats) Bytes() int64 { return s.Producers * producerMemoryBytes 
 
 // Stats returns the use of the budget.
 func (b *ProducerBudget) Stats() ProducerStats {
-	return ProducerStats{b.producers.Load(), b.max, b.admitted.Load(), b.refused.Load()}
+	return ProducerStats{b.producers.Load(), b.size(), b.admitted.Load(), b.refused.Load()}
 }
 
 // share is one partition's part of a counter of the node. It is safe for concurrent use.
@@ -210,10 +217,10 @@ func (p *Partition) admitProducer(marker bool) error {
 	reached := func(used, limit int64) bool { return used >= limit && (!marker || used-limit >= limit/markerDivisor) }
 	used, limit := a.budget.producers.Load(), a.budget.limit(a.topic.producers.Load())
 	if marker {
-		limit += a.budget.max / reserveMarkerDivisor
+		limit += a.budget.size() / reserveMarkerDivisor
 	}
 	switch {
-	case reached(used, a.budget.max) && used >= limit,
+	case reached(used, a.budget.size()) && used >= limit,
 		reached(a.peerUse.Load(), 100):
 		a.budget.refused.Add(1)
 		return errNodeProducers

@@ -38,17 +38,13 @@ type Config struct {
 type Backend struct {
 	Config
 	producers producerIDs
-	holdings  holdings
 }
 
 var _ kafka.Backend = (*Backend)(nil)
 
 // New returns a Backend.
 func New(cfg Config) *Backend {
-	return &Backend{
-		Config: cfg, producers: producerIDs{turn: make(chan struct{}, 1)},
-		holdings: holdings{counted: &metadata.Image{}, replicas: map[ids.NodeID]int{}, leaders: map[ids.NodeID]int{}},
-	}
+	return &Backend{Config: cfg, producers: producerIDs{turn: make(chan struct{}, 1)}}
 }
 
 // Cluster implements kafka.Backend.

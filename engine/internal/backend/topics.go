@@ -1,6 +1,7 @@
 package backend
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"fmt"
@@ -82,6 +83,7 @@ func (b *Backend) createBatch(ctx context.Context, topics []kafka.NewTopic, out 
 		}
 		var rec *metadata.CreateTopic
 		rec, out[i] = b.planTopic(ctx, t, view)
+		b.Meta.NoteLimit(out[i].Err)
 		records, names[name] = append(records, rec), true
 		if rec != nil {
 			countPlanned(view, rec.Partitions)
@@ -174,12 +176,14 @@ func (b *Backend) newTopic(t kafka.NewTopic, nodes placement.View) (*metadata.Cr
 		rf = int32(view.Broker("default.replication.factor").Int())
 	}
 	if len(t.Assignment) == 0 {
-		parts, err := place(nodes, count, rf)
+		parts, err := b.place(nodes, count, rf)
 		if err != nil {
 			return nil, err
 		}
 		rec.Partitions = parts
 	} else if err := b.checkNodes(t.Assignment); err != nil {
+		return nil, err
+	} else if _, err := b.findFullNode(nodes, t.Assignment); err != nil {
 		return nil, err
 	}
 	if _, err := b.Meta.Prepare(metadata.RequestID{1}, 0, rec); err != nil { // validates the record
@@ -216,16 +220,25 @@ func (b *Backend) checkNodes(assignment [][]ids.NodeID) error {
 	return nil
 }
 
-// place assigns count new partitions to the live brokers.
-func place(nodes placement.View, count, rf int32) ([][]ids.NodeID, error) {
+// place assigns count new partitions to the live brokers. It leaves out the brokers whose memory is too small for their
+// share, as long as enough other brokers remain.
+func (b *Backend) place(nodes placement.View, count, rf int32) ([][]ids.NodeID, error) {
 	if count < 1 || count > metadata.PartitionsMax {
 		return nil, fmt.Errorf("%w: got %d, want 1 to %d", kafka.ErrInvalidCount, count, metadata.PartitionsMax)
 	}
-	parts, err := placement.Assign(nodes, placement.Request{Partitions: int(count), RF: int(rf)})
-	if err != nil {
-		return nil, fmt.Errorf("%w: %w", kafka.ErrInvalidRF, err)
+	nodes.Nodes = slices.Clone(nodes.Nodes)
+	var firstRefusal error
+	for {
+		parts, err := placement.Assign(nodes, placement.Request{Partitions: int(count), RF: int(rf)})
+		if err != nil {
+			return nil, cmp.Or(firstRefusal, fmt.Errorf("%w: %w", kafka.ErrInvalidRF, err))
+		}
+		full, refusal := b.findFullNode(nodes, parts)
+		if refusal == nil {
+			return parts, nil
+		}
+		nodes.Nodes[full].Fenced, firstRefusal = true, cmp.Or(firstRefusal, refusal)
 	}
-	return parts, nil
 }
 
 // DeleteTopic implements kafka.Backend. It finds the topic by name, or by id if the name is empty.
@@ -272,6 +285,7 @@ func (b *Backend) CreatePartitions(ctx context.Context, topic string, count int3
 		err = checkSites(b.Meta.Configs(), t, rec.Partitions)
 	}
 	if err != nil || validate {
+		b.Meta.NoteLimit(err)
 		return err
 	}
 	if _, err := b.change(ctx, rec); err != nil {
@@ -290,7 +304,7 @@ func (b *Backend) CreatePartitions(ctx context.Context, topic string, count int3
 func (b *Backend) placeAdded(rec *metadata.AddPartitions, t *metadata.Topic, count int) (err error) {
 	want := min(t.RF(), len(b.Meta.Image().Brokers())) // lost nodes may leave fewer brokers than replicas
 	if rec.Partitions == nil {
-		rec.Partitions, err = place(b.placementView(), int32(count), int32(want))
+		rec.Partitions, err = b.place(b.placementView(), int32(count), int32(want))
 		return err
 	}
 	if len(rec.Partitions) != count {
@@ -302,6 +316,9 @@ func (b *Backend) placeAdded(rec *metadata.AddPartitions, t *metadata.Topic, cou
 			kafka.ErrInvalidReplicas, rf, want)
 	}
 	if err := b.checkNodes(rec.Partitions); err != nil {
+		return err
+	}
+	if _, err := b.findFullNode(b.placementView(), rec.Partitions); err != nil {
 		return err
 	}
 	_, err = b.Meta.Prepare(metadata.RequestID{1}, 0, rec) // validates the record
@@ -317,41 +334,27 @@ func (b *Backend) AutoCreate() (on bool, partitions int32, rf int16) {
 
 // placementView returns the number of replicas and of preferred leaders of each broker.
 func (b *Backend) placementView() (v placement.View) {
-	h := &b.holdings
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	img := b.Meta.Image()
-	for before, after := range img.ChangedTopics(h.counted) {
-		h.add(before, -1)
-		h.add(after, 1)
-	}
-	h.counted = img
+	img, holdings := b.Meta.Holdings()
 	for _, br := range img.Brokers() {
 		v.Nodes = append(v.Nodes, placement.Node{
 			ID: br.Node, Rack: br.Rack, Fenced: !br.Taking(),
-			Replicas: h.replicas[br.Node], Leaders: h.leaders[br.Node],
+			Replicas: holdings[br.Node].Replicas, Leaders: holdings[br.Node].Leaders,
 		})
 	}
 	return v
 }
 
-// holdings keeps the counts of placementView, so that placing a topic does not count all other topics again.
-type holdings struct {
-	mu                sync.Mutex      // guards the fields below
-	counted           *metadata.Image // the metadata that the counts describe
-	replicas, leaders map[ids.NodeID]int
-}
-
-// add adds n to the counts for each replica of t, which may be nil.
-func (h *holdings) add(t *metadata.Topic, n int) {
-	for i := 0; t != nil && i < len(t.Partitions); i++ {
-		for j, r := range t.Partitions[i].Replicas {
-			h.replicas[r.Node] += n
-			if j == 0 {
-				h.leaders[r.Node] += n
-			}
+// findFullNode returns the position in v of a node that has no memory for its replicas of new partitions, and an
+// error. The controller checks again, because it also knows the concurrent requests.
+func (b *Backend) findFullNode(v placement.View, partitions [][]ids.NodeID) (full int, err error) {
+	after := placement.View{Nodes: slices.Clone(v.Nodes)}
+	countPlanned(after, partitions)
+	for i, n := range v.Nodes {
+		if err := b.Meta.CheckRoom(n.ID, n.Replicas, after.Nodes[i].Replicas-n.Replicas); err != nil {
+			return i, kafkaError(err)
 		}
 	}
+	return 0, nil
 }
 
 // checkSites refuses an assignment that places a partition of t on fewer sites than t requires.

@@ -22,6 +22,8 @@ type report struct {
 	delay      time.Duration // of the link to the receiver
 	otherLinks sample        // the median of the sender's links to other nodes, and the load of all its links
 	routes     []route       // the nodes to which the sender can relay
+
+	replicasMax int64 // present only with the flag limitsReplicas
 }
 
 // route says over how many links a node reaches another node.
@@ -44,6 +46,7 @@ const (
 	// An older dyno and a starting node set neither of the flags for the budget for producers.
 	producersFit
 	producersFull
+	limitsReplicas
 )
 
 func (f flags) has(flag flags) bool { return f&flag != 0 }
@@ -79,6 +82,9 @@ func (r *report) encode() []byte {
 	for _, route := range r.routes {
 		b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(route.to)), uint64(route.links))
 	}
+	if r.has(limitsReplicas) {
+		b = binary.AppendUvarint(b, uint64(r.replicasMax))
+	}
 	return b
 }
 
@@ -99,6 +105,9 @@ func decodeReport(b []byte) (r report, ok bool) {
 	r.routes = make([]route, d.number(uint64(len(d.rest))))
 	for i := range r.routes {
 		r.routes[i] = route{ids.NodeID(d.number(math.MaxInt32)), int(d.number(math.MaxInt8))}
+	}
+	if r.has(limitsReplicas) {
+		r.replicasMax = d.count()
 	}
 	return r, !d.failed
 }

@@ -10,7 +10,8 @@ import (
 
 func TestReportEncoding(t *testing.T) {
 	const us = time.Microsecond
-	want := report{run: 1 << 32, sent: time.Hour, flags: slow | timed, echo: 2 * us, held: 3 * us, metadata: 4,
+	want := report{run: 1 << 32, sent: time.Hour, flags: slow | timed | limitsReplicas, echo: 2 * us, held: 3 * us,
+		metadata: 4, replicasMax: 1000,
 		disk: sample{5 * us, 6}, delay: 7 * us, otherLinks: sample{8 * us, 9}, routes: []route{{1<<31 - 1, 3}, {2, 1}}}
 	b := want.encode()
 	for _, later := range [][]byte{nil, {1, 2, 3}} { // a later version may append fields

@@ -51,6 +51,7 @@ type Config struct {
 type Local struct {
 	Stopping, DiskFull bool
 	ProducersFull      bool // the budget for producers is used up
+	ReplicasMax        int  // how many replicas fit into the memory; 0 if there is no limit
 	Controller         ids.NodeID
 	Disk               DiskTotals
 	Clients            Traffic
@@ -85,6 +86,7 @@ type State struct {
 	Outdated           bool   // the node's metadata may be out of date
 	CatchingUp         bool   // the node receives entries that were committed long ago
 	Producers          Budget // the node's memory for idempotent and transactional producers
+	ReplicasMax        int    // how many replicas fit into the node's memory; 0 if no limit is known
 }
 
 // Budget is what a node has reported of one of its budgets.
@@ -281,7 +283,7 @@ func (v *View) update(local *Local) (changed bool) {
 
 func stateOf(node ids.NodeID, r *report) State {
 	s := State{Node: node, Reports: r.run != 0, Stopping: r.has(stopping), DiskFull: r.has(diskFull),
-		Slow: r.has(slow), Outdated: r.has(outdated), CatchingUp: r.has(catchingUp)}
+		Slow: r.has(slow), Outdated: r.has(outdated), CatchingUp: r.has(catchingUp), ReplicasMax: int(r.replicasMax)}
 	if r.has(producersFit) {
 		s.Producers = BudgetHasRoom
 	} else if r.has(producersFull) {
@@ -298,7 +300,9 @@ func (v *View) describeSelf(local *Local, now time.Time) {
 		v.outdated.Store(new(err))
 	}
 	backlogAt := time.Duration(v.backlogAt.Load())
+	v.own.replicasMax = int64(local.ReplicasMax)
 	v.own.flags = flagIf(local.Stopping, stopping) | flagIf(local.DiskFull, diskFull) |
+		flagIf(local.ReplicasMax > 0, limitsReplicas) |
 		flagIf(!local.ProducersFull, producersFit) | flagIf(local.ProducersFull, producersFull) |
 		flagIf(v.diskJudge.slow || v.linkJudge.slow, slow) | flagIf(v.Outdated() != nil, outdated) |
 		flagIf(backlogAt != 0 && now.Sub(v.started)-backlogAt < catchingUpFor, catchingUp)

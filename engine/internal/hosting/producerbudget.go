@@ -14,6 +14,9 @@ func (m *Manager) ProducerStats() partition.ProducerStats {
 	return partition.ProducerStats{}
 }
 
+// ScaleProducers calls partition.ProducerBudget.Scale. It must be called after Attach.
+func (m *Manager) ScaleProducers(percent int64) { m.producers.Load().Scale(percent) }
+
 // ProducerUse is the result of partition.ProducerBudget.TopicPercents on one node.
 type ProducerUse map[ids.TopicID]int64
 

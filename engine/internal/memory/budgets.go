@@ -17,8 +17,6 @@ import (
 const (
 	// LimitMin is the lowest limit from which budgets are derived. A node cannot keep to a lower limit.
 	LimitMin = 64 << 20
-	// ReplicaBytes is the heap of an open replica without its records, its indexes and its producers.
-	ReplicaBytes = 8400
 	// bufferPercentMin keeps a node usable if the sizes that its operator has set leave too little memory.
 	bufferPercentMin = 20
 	// queueSlack is the room in the queue to a peer beside the send windows. The queue also counts the write in
@@ -46,6 +44,8 @@ type Budgets struct {
 	// The state that clients create.
 	Metadata, Producers                              int64
 	Offsets, Members, TransactionalIDs, Transactions int64
+	// Replicas is the most that the replicas may take from these budgets, or 0 without a limit; see State.
+	Replicas int64
 
 	// The buffers.
 	BufferPercent int64 // the percentage of the limit from which the shares of the buffers are taken
@@ -113,6 +113,7 @@ func (n Node) fixedBudgets() Budgets {
 	}
 	b.Proposals = share(8*int64(b.Workers), 64<<20)
 	if n.Limit < unbounded {
+		b.Replicas = min(share(5, unbounded), replicasBytesMax)
 		b.Producers, b.Unsent = share(8, unbounded), int(max(64<<10, share(4<<10, math.MaxInt32)))
 	}
 	return b
@@ -146,9 +147,10 @@ func (n Node) shares(percent int64) func(divisor, most int64) int64 {
 }
 
 // TailPercent returns the percentage of TailMax that the cache may use beside the given bytes of state. The cache
-// borrows at most a quarter of the state's unused memory.
+// borrows at most a quarter of the state's unused memory. It shrinks if the state exceeds its memory.
 func (b *Budgets) TailPercent(stateBytes int64) int64 {
-	return int64(float64(b.Tail+b.tailLoan(stateBytes)) / float64(b.TailMax) * 100)
+	own := max(b.Tail-max(stateBytes-b.stateMax(), 0), b.Tail/100*scaledPercentMin)
+	return int64(float64(own+b.tailLoan(stateBytes)) / float64(b.TailMax) * 100)
 }
 
 func (b *Budgets) tailLoan(stateBytes int64) int64 {

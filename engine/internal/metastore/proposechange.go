@@ -73,9 +73,7 @@ func (s *Store) submit(
 		if err == nil {
 			err = await(ctx, res.Index)
 		}
-		if errors.Is(err, metadata.ErrTooMany) {
-			problem.Note(s.cfg.Log, problem.LimitReached, "metadata", err)
-		}
+		s.NoteLimit(err)
 		if err == nil || !s.retryable(err) {
 			return res, err
 		}
@@ -90,6 +88,14 @@ func (s *Store) submit(
 			// err is not wrapped, because it describes only the last attempt. The outcome of the change is unknown.
 			return res, fmt.Errorf("%w: metadata change failed: %v", replica.ErrTimeout, err)
 		}
+	}
+}
+
+// NoteLimit reports a problem if err says that a change has reached a limit. The client of an automatic creation of a
+// topic gets only the error code, so the operator needs the message.
+func (s *Store) NoteLimit(err error) {
+	if errors.Is(err, metadata.ErrTooMany) {
+		problem.Note(s.cfg.Log, problem.LimitReached, "metadata", err)
 	}
 }
 
@@ -134,6 +140,11 @@ func (s *Store) propose(ctx context.Context, c admin.Change, term ids.Term) (met
 	if err != nil {
 		return metadata.Result{}, err
 	}
+	release, err := s.reserveRoom(c.Record)
+	if err != nil {
+		return metadata.Result{}, err
+	}
+	defer release()
 	p.Reserve, p.OnlyTerm = c.Reserve, term
 	if err := s.Group.Propose(&p.Proposal); err != nil {
 		return metadata.Result{}, err

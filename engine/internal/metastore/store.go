@@ -34,6 +34,8 @@ type Config struct {
 	Now        func() time.Time
 	OnDamage   func(error)  // is told if entries for a lagging node are damaged; may be nil, and must not block
 	Log        *slog.Logger // may be nil
+	// ReplicasMax returns how many replicas a node may hold, or 0 if no limit is known. It may be nil.
+	ReplicasMax func(ids.NodeID) int
 }
 
 // Store is a node's replica of the metadata. It is safe for concurrent use.
@@ -46,6 +48,7 @@ type Store struct {
 	wal           *wal.Log // set by Load
 	batchBytesMax int64    // set by Load
 	snapshot      snapshotFile
+	room          replicaRoom
 	loaded        atomic.Bool
 	open          atomic.Bool
 	closed        chan struct{} // closed by Close
