@@ -12,6 +12,7 @@ import (
 
 	"dyno/engine/events"
 	"dyno/engine/ids"
+	"dyno/engine/internal/descriptors"
 	"dyno/engine/internal/memory"
 	"dyno/engine/internal/peers"
 	"dyno/engine/metadata"
@@ -83,6 +84,7 @@ type Config struct {
 
 	// walIndexBytes, if set, replaces the budget that walindex.go derives, so that tests need few entries.
 	walIndexBytes int64
+	openFilesMax  int // the limit of the process, unless a test has set it
 }
 
 // PeerTransport names a protocol for Raft's messages. All other requests between nodes use gRPC.
@@ -217,6 +219,7 @@ func (c *Config) setDefaults() {
 	defaults := memory.Divide(memory.Node{Limit: c.Limits.MemoryBytes})
 	c.Limits.RequestBytesMax = cmp.Or(c.Limits.RequestBytesMax, int(defaults.Request))
 	c.Limits.ConnectionsMax = cmp.Or(c.Limits.ConnectionsMax, defaults.Connections)
+	c.openFilesMax = cmp.Or(c.openFilesMax, descriptors.Limit())
 	c.Limits.RetentionEvery = cmp.Or(c.Limits.RetentionEvery, 30*time.Second)
 	c.Limits.EraseWithin = cmp.Or(c.Limits.EraseWithin, 24*time.Hour)
 	c.Limits.CatchUpBytesPerSecond = cmp.Or(c.Limits.CatchUpBytesPerSecond, 256<<20)

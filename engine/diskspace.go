@@ -32,6 +32,10 @@ func awaitSpace(c Config, cause error, pause time.Duration) error {
 	if err != nil {
 		return err
 	}
+	inodes := n.dir.ScarceInodes()
+	if inodes.UsedUp() {
+		cause = fmt.Errorf("all %d inodes of the file system are in use: %w", inodes.Total, cause)
+	}
 	n.life.SetProgress("waiting for free disk space: %v", cause)
 	if n.lock() == nil { // the next attempt reports an error
 		n.reserve.Release()
@@ -43,6 +47,9 @@ func awaitSpace(c Config, cause error, pause time.Duration) error {
 	for wanted := n.dir.Free() + n.cfg.WAL.SegmentBytes; pause > 0; pause -= time.Second {
 		time.Sleep(time.Second)
 		if free := n.dir.Free(); free < 0 || free >= wanted {
+			break
+		}
+		if inodes.UsedUp() && !n.dir.ScarceInodes().UsedUp() {
 			break
 		}
 	}

@@ -8,6 +8,7 @@ import (
 
 	"dyno/engine/events"
 	"dyno/engine/ids"
+	"dyno/engine/internal/datadir"
 	"dyno/engine/internal/hosting"
 	"dyno/engine/internal/lifecycle"
 	"dyno/engine/metadata"
@@ -44,9 +45,19 @@ func (w wakeups) metadataChanged(_ *metadata.Image, changes []metadata.Change) {
 // goroutine of the node's event queue.
 type eventLog struct {
 	log      *slog.Logger
+	dir      *datadir.Dir
 	life     *lifecycle.State
 	wake     wakeups
 	listener events.Listener // may be nil
+}
+
+func (l eventLog) logDiskFull(err error) {
+	if inodes := l.dir.ScarceInodes(); inodes.UsedUp() {
+		l.log.Error("no free inodes: produce is refused, and reads continue; delete files or topics",
+			"inodes", inodes.Total, "err", err)
+		return
+	}
+	l.log.Error("disk full: produce is refused, and reads continue; free some space", "err", err)
 }
 
 // Event implements events.Listener.
@@ -70,7 +81,7 @@ func (l eventLog) Event(e events.Event) {
 	case events.DiskFull:
 		l.wake.leadership.Notify()
 		l.wake.offloader.Notify()
-		l.log.Error("disk full: produce is refused, and reads continue; free some space", "err", e.Err)
+		l.logDiskFull(e.Err)
 	case events.DiskRoom:
 		l.log.Info("disk has room again: produce is accepted")
 	case events.NodeSilent:

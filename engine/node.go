@@ -15,6 +15,7 @@ import (
 	"dyno/engine/internal/backend"
 	"dyno/engine/internal/controller"
 	"dyno/engine/internal/datadir"
+	"dyno/engine/internal/descriptors"
 	"dyno/engine/internal/health"
 	"dyno/engine/internal/hosting"
 	"dyno/engine/internal/leadership"
@@ -37,10 +38,11 @@ import (
 
 // Node is one running broker. Open starts it, and Close stops it. It is safe for concurrent use.
 type Node struct {
-	cfg      Config
-	memory   memory.Budgets
-	logger   *slog.Logger // adds the node id to each log message
-	problems *problem.Board
+	cfg         Config
+	memory      memory.Budgets
+	descriptors descriptors.Shares
+	logger      *slog.Logger // adds the node id to each log message
+	problems    *problem.Board
 
 	lastStateBytes, replicasMax atomic.Int64 // see startMemoryLoans
 

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"math/bits"
@@ -9,6 +10,7 @@ import (
 
 	"dyno/engine/internal/backend"
 	"dyno/engine/internal/datadir"
+	"dyno/engine/internal/descriptors"
 	"dyno/engine/internal/memory"
 	"dyno/engine/kafka"
 	"dyno/engine/multiraft"
@@ -16,8 +18,8 @@ import (
 	"dyno/wal/vfs"
 )
 
-// This file derives a node's budgets from its memory limit and from the size of its disk. Each budget has a fixed
-// maximum, which applies on a large machine. docs/node.md lists the results.
+// This file derives a node's budgets from its memory limit, its limit on open files and the size of its disk. Each
+// budget has a fixed maximum, which applies on a large machine. docs/node.md lists the results.
 
 // heapPercent is the share of a cgroup's memory limit that the Go runtime may use. The cgroup is also charged for the
 // program's code, for socket buffers and for dirty pages.
@@ -50,7 +52,7 @@ func (n *Node) kafkaLimits() kafka.Config {
 	return kafka.Config{
 		BrokerBytesMax: b.Requests, InflightBytesMax: b.ConnectionRequests, Acks0BytesMax: b.Acks0Requests,
 		FetchBrokerBytesMax: b.Fetches, FetchBytesMax: int(b.Fetch), FrameBytesMax: int(b.Request),
-		DecodersMax: b.Decoders, ConnectionsMax: n.connectionsMax(), SlabBytes: b.Slab, UnsentBytesMax: b.Unsent,
+		DecodersMax: b.Decoders, ConnectionsMax: n.descriptors.Connections, SlabBytes: b.Slab, UnsentBytesMax: b.Unsent,
 	}
 }
 
@@ -105,6 +107,27 @@ func (c *Config) fitDisk(given WALConfig, dir *datadir.Dir) {
 			"a WAL of %d bytes can fill the disk of %d bytes; the default is %d", given.BudgetBytes, disk, fitting))
 	}
 	c.WAL.SpareSegments = min(c.WAL.SpareSegments, c.WAL.sparesMax())
+}
+
+// fitDescriptors divides the limit on open files. It lowers the default of the WAL's budget if the WAL could not keep
+// its segments open. It must follow fitDisk, and takes the same argument given.
+func (c *Config) fitDescriptors(given WALConfig) descriptors.Shares {
+	wanted := descriptors.Node{
+		Limit: c.openFilesMax, Peers: max(len(c.Peers)-1, 0), Connections: c.Limits.ConnectionsMax,
+		WALSegments: int(max(1, c.WAL.BudgetBytes/c.WAL.SegmentBytes)),
+	}
+	s := descriptors.Divide(wanted)
+	if s.WALSegments < wanted.WALSegments {
+		fitting := int64(s.WALSegments) * c.WAL.SegmentBytes
+		c.WAL.BudgetBytes = cmp.Or(given.BudgetBytes, fitting)
+		c.Log.Warn("the limit of open files is too low for the WAL: raise it",
+			"open_files_max", wanted.Limit, "budget_bytes", c.WAL.BudgetBytes, "fitting_bytes", fitting)
+	}
+	if s.Connections < wanted.Connections {
+		c.Log.Warn("accepting fewer connections than configured: raise the limit of open files",
+			"open_files_max", wanted.Limit, "connections", s.Connections, "configured", wanted.Connections)
+	}
+	return s
 }
 
 // workers returns the number of Raft workers. The reserved segment of a small disk allows fewer workers.

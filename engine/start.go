@@ -8,7 +8,6 @@ import (
 	"maps"
 	"path"
 	"strconv"
-	"syscall"
 	"time"
 
 	"dyno/engine/admin"
@@ -109,8 +108,9 @@ func prepareNode(c Config) (*Node, error) {
 	problems, log := problem.NewBoard(c.Log)
 	c.Log = log
 	c.fitDisk(given, dir)
+	shares := c.fitDescriptors(given)
 	n := newNode(c, dir)
-	n.problems, n.disk = problems, disk
+	n.problems, n.disk, n.descriptors = problems, disk, shares
 	return n, nil
 }
 
@@ -152,7 +152,7 @@ func newNode(c Config, dir *datadir.Dir) *Node {
 	n.replicasMax.Store(int64(n.memory.ReplicasMax(memory.State{})))
 	n.life = lifecycle.NewState(n.logger)
 	n.reserve = reclaim.NewReserve(c.FS, dir.Path, c.reserves().FileBytes())
-	n.events = events.NewQueue(eventLog{n.logger, n.life, n.wake, c.Listener})
+	n.events = events.NewQueue(eventLog{n.logger, dir, n.life, n.wake, c.Listener})
 	meta := metastore.Config{
 		Dir: dir, Now: c.Now, Log: n.logger, ReplicasMax: n.replicasMaxOf,
 		State:    metadata.New(metadata.Config{OnChange: n.wake.metadataChanged, BytesMax: n.memory.Metadata}),
@@ -269,8 +269,9 @@ func (n *Node) openLog() error {
 		return log.Close()
 	})
 	n.storage = &hosting.Storage{
-		WAL: log, FS: n.cfg.FS, Dir: path.Join(n.dir.Home(), datadir.PartitionsDir), Cache: store.NewCache(0),
+		WAL: log, FS: n.cfg.FS, Dir: path.Join(n.dir.Home(), datadir.PartitionsDir),
 		Logger: n.logger, Scheduler: n.disk, LendReserve: n.reserve.Lend, Indexes: indexes,
+		Cache: store.NewCache(n.descriptors.CachedFiles), Readers: make(chan struct{}, n.descriptors.Readers),
 		Level: func() int { return n.meta.Image().Level() },
 	}
 	n.storage.FileBytesMax = fileBytesMax(n.cfg.FS, n.storage.Dir)
@@ -464,19 +465,6 @@ func (n *Node) startLoops() error {
 	n.startEraser()
 	n.startProducerWatch()
 	return nil
-}
-
-// connectionsMax returns the limit on client connections: the configured limit, or half of the process's open-file
-// limit if that is lower. The WAL, the partitions and the peer connections need the other half of the descriptors.
-func (n *Node) connectionsMax() int {
-	configured := n.cfg.Limits.ConnectionsMax
-	var files syscall.Rlimit
-	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files); err != nil || files.Cur/2 >= uint64(configured) {
-		return configured
-	}
-	n.logger.Warn("accepting fewer connections than configured: raise the limit of open files",
-		"connections", files.Cur/2, "configured", configured)
-	return max(1, int(files.Cur/2))
 }
 
 // serve starts the Kafka server and enables all admin HTTP endpoints.

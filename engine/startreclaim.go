@@ -7,7 +7,6 @@ import (
 	"math"
 	"path"
 	"slices"
-	"syscall"
 	"time"
 
 	"dyno/engine/admin"
@@ -25,9 +24,6 @@ import (
 )
 
 const (
-	// reclaimWorkers is how many partitions are written and synced at a time. Concurrent syncs can share one commit of
-	// the file system's journal.
-	reclaimWorkers = 8
 	// settleTime is how long a shared segment's live bytes must be unchanged before its unused ranges are freed.
 	settleTime = 3 * time.Second
 	// sharedBatchBytesDefault is just below the Java client's default batch size of 16 KiB.
@@ -39,20 +35,10 @@ const (
 	sortInterval = 2 * time.Second
 )
 
-// stagedMax returns how many partitions may keep their files open while data is offloaded from the WAL. Each partition
-// needs three file descriptors, and client connections may use half of the process's descriptors.
-func stagedMax() int {
-	var files syscall.Rlimit
-	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files); err != nil {
-		return 1
-	}
-	return int(min(max(files.Cur/16, 1), 4096))
-}
-
 // startRetention starts the goroutine that enforces retention.
 func (n *Node) startRetention() {
 	n.retention = reclaim.NewRetention(n.replicas, n.raft, n.logger)
-	n.retention.Workers = reclaimWorkers
+	n.retention.Workers = n.descriptors.Writers
 	n.retention.Reserve = n.reserve
 	n.retention.LowOnSpace = n.lowOnSpace()
 	n.onClose(lifecycle.Every(n.cfg.Limits.RetentionEvery, func(ctx context.Context) {
@@ -204,7 +190,7 @@ func (n *Node) newOffloader() {
 		Shared:     n.storage.Shared,
 		MayShare:   func() bool { return shares && node.meta.Image().Level() >= metadata.LevelShared },
 		LowOnSpace: lowOnSpace, Sweeper: n.sweeper,
-		Workers: reclaimWorkers, StagedMax: stagedMax(),
+		Workers: n.descriptors.Writers, StagedMax: n.descriptors.Staged,
 	})
 	n.storage.Shared.Sorting = &store.Sorting{
 		Allowed:    func() bool { return node.meta.Image().Level() >= metadata.LevelSorted },

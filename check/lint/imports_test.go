@@ -33,7 +33,7 @@ var layers = map[string][][]string{
 }
 
 var dataPath = [][]string{
-	{"ids", "internal/memory", "internal/socket", "internal/usage"},
+	{"ids", "internal/descriptors", "internal/memory", "internal/socket", "internal/usage"},
 	{"internal/dialtarget"},
 	{"admin", "events", "gossip", "placement", "replica", "transport"},
 	{"metadata", "multiraft", "partition", "store", "transport/grpc", "transport/tcp"},

@@ -86,6 +86,9 @@ type Disk struct {
 	FreeBytes int64 `json:"free_bytes"`
 	SizeBytes int64 `json:"size_bytes"`
 	Full      bool  `json:"full"` // the node rejects writes
+	// FreeInodes and Inodes count files. Both are 0 unless the inodes are scarcer than the space.
+	FreeInodes int64 `json:"free_inodes,omitempty"`
+	Inodes     int64 `json:"inodes,omitempty"`
 }
 
 // DiskUse describes who has used a node's disk in about the last minute. docs/storage.md lists the classes of work.

@@ -28,6 +28,25 @@ func (osFS) Size(dir string) (int64, error) {
 	return size, nil
 }
 
+// Inodes returns how many more files fit into the file system that holds dir, and how many files fit in all. Both are 0
+// if the file system has no such limit.
+func (osFS) Inodes(dir string) (free, total int64, err error) {
+	st, err := statfs(dir)
+	return int64(min(st.Ffree, st.Files, unlimitedBytes)), int64(min(st.Files, unlimitedBytes)), err
+}
+
+// inodeCounter is implemented by an FS that limits the number of its files.
+type inodeCounter interface {
+	Inodes(dir string) (free, total int64, err error)
+}
+
+func (s *scheduledFS) Inodes(dir string) (free, total int64, err error) {
+	if c, ok := s.FS.(inodeCounter); ok {
+		return c.Inodes(dir)
+	}
+	return 0, 0, nil
+}
+
 // unlimitedBytes is the capacity of a file system that reports no size, or an even larger size.
 const unlimitedBytes = 1 << 53
 

@@ -83,8 +83,11 @@ func (s *Server) BriefReport() admin.Report {
 }
 
 func (s *Server) disk() admin.Disk {
-	n := s.parts.Load()
-	return admin.Disk{FreeBytes: s.Dir.Free(), SizeBytes: s.Dir.Size(), Full: n != nil && n.Storage.WAL.Full()}
+	n, inodes := s.parts.Load(), s.Dir.ScarceInodes()
+	return admin.Disk{
+		FreeBytes: s.Dir.Free(), SizeBytes: s.Dir.Size(), Full: n != nil && n.Storage.WAL.Full(),
+		FreeInodes: inodes.Free, Inodes: inodes.Total,
+	}
 }
 
 // limitPositions returns the positions of as many whole groups as the limit allows, and the number of other groups.

@@ -14,6 +14,7 @@ import (
 	"dyno/engine/admin"
 	"dyno/engine/gossip"
 	"dyno/engine/ids"
+	"dyno/engine/internal/datadir"
 	"dyno/engine/internal/repair"
 	"dyno/engine/internal/usage"
 	"dyno/engine/metadata"
@@ -110,7 +111,12 @@ func (a *answer) serving() bool { return a.running() && a.NotServing == "" }
 const (
 	diskLowPercent = 15
 	diskAmpleBytes = 10e9
+	inodesAmple    = 100_000
 )
+
+func (a *answer) noInodes() bool {
+	return datadir.Inodes{Free: a.Disk.FreeInodes, Total: a.Disk.Inodes}.UsedUp()
+}
 
 func (a *answer) diskLow() bool {
 	free := a.Disk.FreeBytes
@@ -210,6 +216,8 @@ func (a *assessment) checkNode(id ids.NodeID) {
 		a.add(nodeStarting, "Node %d does not serve clients: %s.", id, n.Note)
 	case r.older():
 		n.Note = "runs an older dyno, which reports no details"
+	case r.Disk.Full && r.noInodes():
+		n.State, n.Note = "disk full", "no free inodes"
 	case r.Disk.Full:
 		n.State = "disk full"
 	}
@@ -220,14 +228,28 @@ func (a *assessment) checkNode(id ids.NodeID) {
 		a.add(logLost, "Node %d has replaced its WAL (%s). The old files are still on its disk.", id,
 			cmp.Or(r.LogLoss, "it was damaged"))
 	}
-	n.DiskLow = r.Disk.Full || r.diskLow()
-	if r.Disk.Full {
-		a.add(diskFull, "Node %d rejects writes. %s", id, a.diskUse(r))
-	} else if n.DiskLow {
-		a.add(diskLow, "Node %d will reject writes when its disk is full. %s", id, a.diskUse(r))
-	}
+	n.DiskLow = a.checkDisk(id, r)
 	a.Partial = a.Partial || n.State != stateAdded && (r.older() || !r.serving())
 	a.Nodes = append(a.Nodes, n)
+}
+
+// checkDisk reports whether a node's disk is full or nearly full, of bytes or of files.
+func (a *assessment) checkDisk(id ids.NodeID, r *answer) bool {
+	switch d := r.Disk; {
+	case r.noInodes():
+		a.add(noInodes, "Node %d cannot create files, and rejects writes when its WAL is full. %d of %d inodes are "+
+			"free, and %s of space.", id, d.FreeInodes, d.Inodes, formatBytes(d.FreeBytes))
+	case d.Full:
+		a.add(diskFull, "Node %d rejects writes. %s", id, a.diskUse(r))
+	case r.diskLow():
+		a.add(diskLow, "Node %d will reject writes when its disk is full. %s", id, a.diskUse(r))
+	case d.FreeInodes < min(d.Inodes*diskLowPercent/100, inodesAmple):
+		a.add(diskLow, "Node %d will reject writes when it cannot create files. %d of %d inodes are free.", id,
+			d.FreeInodes, d.Inodes)
+	default:
+		return false
+	}
+	return true
 }
 
 // lastHeard says what gossip knows about a node that does not answer.

@@ -32,6 +32,7 @@ const (
 	noLeader
 	tooFewReplicas
 	diskFull
+	noInodes
 	restoreUnfinished
 	nodeDown
 	nodeStarting
@@ -61,6 +62,9 @@ var kinds = [kindCount]Problem{
 		Action: "These partitions reject writes with acks=all. Start the nodes that are down, " +
 			"or lower min.insync.replicas or min.insync.sites."},
 	diskFull: {Kind: "disk_full", Title: "Disk full", Critical: true, Action: freeSpace},
+	noInodes: {Kind: "no_inodes", Title: "No free inodes", Critical: true,
+		Action: "The file system has free space, but cannot create files. Delete small files of other programs, or " +
+			"unused topics. Otherwise enlarge the file system."},
 	restoreUnfinished: {Kind: "restore_unfinished", Title: "Restore unfinished", Critical: true,
 		Action: "Wait if \"dyno restore\" is running. Otherwise run it again to resume, or delete these topics."},
 	nodeDown: {Kind: "node_down", Title: "Node down",

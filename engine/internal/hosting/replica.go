@@ -98,6 +98,10 @@ func (r *Replica) AppliedIndex() ids.LogIndex {
 
 // Read implements kafka.Partition.
 func (r *Replica) Read(args partition.ReadArgs) (partition.ReadResult, error) {
+	if _, end := r.Files.End(); args.Offset < end {
+		r.manager.cfg.Storage.beginRead()
+		defer r.manager.cfg.Storage.endRead()
+	}
 	res, err := r.Partition.Read(args)
 	if IsDamage(err) && !r.Removed() {
 		r.ReportDamage(err)
@@ -113,12 +117,16 @@ func (r *Replica) Read(args partition.ReadArgs) (partition.ReadResult, error) {
 
 // ByTime implements kafka.Partition.
 func (r *Replica) ByTime(timestampMS int64) (partition.TimedOffset, error) {
+	r.manager.cfg.Storage.beginRead()
+	defer r.manager.cfg.Storage.endRead()
 	o, err := r.Partition.ByTime(timestampMS)
 	return o, r.readError(err)
 }
 
 // MaxTime implements kafka.Partition.
 func (r *Replica) MaxTime() (partition.TimedOffset, error) {
+	r.manager.cfg.Storage.beginRead()
+	defer r.manager.cfg.Storage.endRead()
 	o, err := r.Partition.MaxTime()
 	return o, r.readError(err)
 }

@@ -35,6 +35,22 @@ type Storage struct {
 	Level func() int
 	// LendReserve implements WithReserve. It may be nil.
 	LendReserve func(write func() error) error
+	// Readers holds a value for each client that reads partition files, and so limits the descriptors that these reads
+	// take. It may be nil.
+	Readers chan struct{}
+}
+
+// beginRead waits until a client may read partition files. The caller must then call endRead.
+func (s *Storage) beginRead() {
+	if s.Readers != nil {
+		s.Readers <- struct{}{}
+	}
+}
+
+func (s *Storage) endRead() {
+	if s.Readers != nil {
+		<-s.Readers
+	}
 }
 
 // WithReserve calls write, and calls it again with reserved space if the disk is full. It is meant for a write that

@@ -113,7 +113,8 @@ func (p *pass) run(ctx context.Context) error {
 	if mutant.EarlyCut.On() {
 		p.cutEarly()
 	}
-	groups := slices.Collect(slices.Chunk(p.jobs, min(groupMax, len(p.jobs)/max(p.cfg.Workers, 1)+1)))
+	finishing := min(len(p.jobs), p.cfg.StagedMax/stagedPerFinishing)
+	groups := slices.Collect(slices.Chunk(p.jobs, min(groupMax, finishing/max(p.cfg.Workers, 1)+1)))
 	inParallel(p.syncWorkers(), len(groups), func(i int) { p.finishGroup(groups[i]) })
 	return p.cut()
 }
@@ -165,11 +166,14 @@ func (p *pass) stayingBytes() (bytes int64) {
 // syncs share one commit of the file system's journal and one flush of the disk, but the WAL's syncs wait for them.
 const syncsPerWorker = 16
 
+// stagedPerFinishing divides Config.StagedMax to give the partitions whose files finishGroup may open at a time.
+const stagedPerFinishing = 3
+
 func (p *pass) syncWorkers() int {
 	if p.cfg.Workers <= 1 || p.excess() <= p.headroom()/2 && !p.cfg.Index.throttles() {
 		return p.cfg.Workers
 	}
-	return p.cfg.Workers * syncsPerWorker
+	return max(p.cfg.Workers, min(p.cfg.Workers*syncsPerWorker, p.cfg.StagedMax/stagedPerFinishing/groupMax))
 }
 
 // sharedDivisor divides the size of a segment to give the least live bytes for which the segment is shared. Copying
