@@ -69,9 +69,9 @@ func refuse(err error, format string, args ...any) outcome {
 // image. Each map is copied before its first change, so a batch of entries copies a map at most once.
 type draft struct {
 	*Image
-	base                              *Image // the previous image
-	ownBrokers, ownConfigs, ownGroups bool
-	changes                           []Change
+	base                   *Image // the previous image
+	ownBrokers, ownConfigs bool
+	changes                []Change
 }
 
 func newDraft(m *Image) *draft {

@@ -2,8 +2,8 @@ package metadata
 
 import (
 	"fmt"
-	"maps"
 	"slices"
+	"strings"
 )
 
 // GroupsMax is how many consumer groups may have configs of their own.
@@ -36,29 +36,39 @@ func (r *SetGroupConfigs) check() error { return checkText("group", r.Group, 1) 
 func (r *SetGroupConfigs) checkTable() error { return checkChange(groupKeys, r.Set, r.Delete) }
 
 func (r *SetGroupConfigs) apply(d *draft, _ int64) outcome {
-	next := mergeConfigs(d.groups[r.Group], r.Set, r.Delete)
-	if len(next) > 0 && d.groups[r.Group] == nil && len(d.groups) >= GroupsMax {
+	old := d.GroupConfigs(r.Group)
+	next := mergeConfigs(old, r.Set, r.Delete)
+	if len(next) > 0 && old == nil && d.groups.len >= GroupsMax {
 		return refuse(ErrTooMany, "at most %d groups with configs", GroupsMax)
 	}
-	d.bytes += configBytes(r.Group, next) - configBytes(r.Group, d.groups[r.Group])
-	copyOnWrite(&d.groups, &d.ownGroups)
-	if len(next) > 0 {
-		d.groups[r.Group] = next
-	} else {
-		delete(d.groups, r.Group)
-	}
+	d.setGroupConfigs(r.Group, next)
 	d.emit(Change{Kind: GroupConfigsSet})
 	return outcome{}
 }
 
+// setGroupConfigs replaces all configs of a consumer group.
+func (d *draft) setGroupConfigs(group string, set map[string]string) {
+	d.bytes += configBytes(group, set) - configBytes(group, d.GroupConfigs(group))
+	var configs *groupConfigs
+	if len(set) > 0 {
+		configs = &groupConfigs{group, set}
+	}
+	d.groups.set(&d.base.groups, group, configs)
+}
+
 // GroupConfigs returns the configs set for one consumer group.
-func (m *Image) GroupConfigs(group string) map[string]string { return m.groups[group] }
+func (m *Image) GroupConfigs(group string) map[string]string {
+	if configs := m.groups.get(group); configs != nil {
+		return configs.Set
+	}
+	return nil
+}
 
 // GroupLayers returns every value that key k has for a consumer group, in order of precedence: the group's own value,
 // then the values of the corresponding broker key.
 func (v View) GroupLayers(k *Key, group string) []Value {
 	layers := slices.Collect(v.brokerLayers(find(brokerKeys, k.Broker)))
-	if s, ok := v.Image.groups[group][k.Name]; ok && checkValue(groupKeys, k.Name, s) == nil {
+	if s, ok := v.Image.GroupConfigs(group)[k.Name]; ok && checkValue(groupKeys, k.Name, s) == nil {
 		return slices.Insert(layers, 0, Value{k, s, SourceGroup})
 	}
 	return layers
@@ -76,9 +86,9 @@ func (v View) Group(name, group string) Value {
 // CheckGroup rejects a change with ErrInvalidConfig if the sessions of the group's members would then expire between
 // two heartbeats.
 func (v View) CheckGroup(group string, set map[string]string, del []string) error {
-	m := *v.Image
-	m.groups = map[string]map[string]string{group: mergeConfigs(m.groups[group], set, del)}
-	v.Image = &m
+	trial := newDraft(v.Image)
+	trial.setGroupConfigs(group, mergeConfigs(trial.GroupConfigs(group), set, del))
+	v.Image = trial.Image
 	session := v.Group("consumer.session.timeout.ms", group).Int()
 	heartbeat := v.Group("consumer.heartbeat.interval.ms", group).Int()
 	if session <= heartbeat {
@@ -88,15 +98,16 @@ func (v View) CheckGroup(group string, set map[string]string, del []string) erro
 	return nil
 }
 
-// groupConfigs holds the configs of one consumer group in a snapshot.
+// groupConfigs holds the configs of one consumer group.
 type groupConfigs struct {
 	Group string            `json:"group"`
 	Set   map[string]string `json:"set"`
 }
 
 func (m *Image) groupList() (list []groupConfigs) {
-	for _, g := range slices.Sorted(maps.Keys(m.groups)) {
-		list = append(list, groupConfigs{g, m.groups[g]})
+	for configs := range m.groups.all {
+		list = append(list, *configs)
 	}
+	slices.SortFunc(list, func(a, b groupConfigs) int { return strings.Compare(a.Group, b.Group) })
 	return list
 }

@@ -23,11 +23,11 @@ type Image struct {
 	Index   ids.LogIndex // index of the last applied log entry
 	Cluster Cluster
 
-	topics  topicMap[ids.TopicID]
-	names   topicMap[string] // topics by the collisionKey of their names
+	topics  trie[ids.TopicID, Topic]
+	names   trie[string, Topic] // topics by the collisionKey of their names
 	brokers map[ids.NodeID]*Broker
 	configs map[ids.NodeID]map[string]string // dynamic broker configs; key 0 holds the cluster-wide ones
-	groups  map[string]map[string]string     // configs of consumer groups
+	groups  trie[string, groupConfigs]       // configs of consumer groups
 	access  *access.Policy                   // nil until the first ChangeAccess
 
 	bytes        int64 // the part of Bytes that topics and configs take
@@ -321,12 +321,10 @@ func decodeImage(b []byte) (*Image, []appliedRequest, error) {
 		m.configs[c.Node] = c.Set
 		m.bytes += configBytes("", c.Set)
 	}
-	m.groups = make(map[string]map[string]string, len(s.Groups))
-	for _, g := range s.Groups {
-		m.groups[g.Group] = g.Set
-		m.bytes += configBytes(g.Group, g.Set)
-	}
 	d := draft{Image: m, base: emptyImage()}
+	for _, g := range s.Groups {
+		d.setGroupConfigs(g.Group, g.Set)
+	}
 	for _, t := range s.Topics {
 		if t == nil || len(t.Partitions) == 0 || m.topics.get(t.ID) != nil || m.names.get(collisionKey(t.Name)) != nil {
 			return nil, nil, fmt.Errorf("%w: the snapshot has an empty or duplicate topic", ErrCorrupt)
