@@ -2,9 +2,9 @@ package kafka
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"slices"
+	"sync"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -21,6 +21,9 @@ var shapeDeleteTopics = []field{
 	list("TopicNames", kindString).until(6), array("Topics", nullText("Topic"), uuid("TopicID")).from(6),
 	i32("TimeoutMillis"),
 }
+
+// deletionsMax limits the topics of one request that are deleted at the same time, and thus share commits.
+const deletionsMax = 64
 
 func handleDeleteTopics(c *conn, r kmsg.Request) kmsg.Response {
 	req := r.(*kmsg.DeleteTopicsRequest)
@@ -53,20 +56,30 @@ func handleDeleteTopics(c *conn, r kmsg.Request) kmsg.Response {
 		}
 		return twice
 	})
-	for _, t := range topics {
-		rt := kmsg.NewDeleteTopicsResponseTopic()
-		rt.Topic, rt.TopicID = t.Topic, t.TopicID
+	results := make([]TopicResult, len(topics))
+	var deletions sync.WaitGroup
+	for i, t := range topics {
 		k, withID := keyOf(t), t.TopicID != [16]byte{}
-		var res TopicResult
+		res := &results[i]
 		if k.named == withID || repeated[k] {
 			res.Err = fmt.Errorf("%w: each topic must be listed once, either by name or by id", ErrInvalidRequest)
 		} else if ctx.Err() != nil {
 			res.Err = ctx.Err()
-		} else if onCluster {
-			res = c.srv.cfg.Backend.DeleteTopic(ctx, k.name, t.TopicID)
-		} else {
-			res = c.deleteTopic(ctx, k.name, t.TopicID)
+		} else if !onCluster {
+			*res = c.authorizeDeletion(k.name, t.TopicID)
 		}
+		if res.Err == nil {
+			deletions.Go(func() { *res = c.srv.cfg.Backend.DeleteTopic(ctx, k.name, t.TopicID) })
+		}
+		if (i+1)%deletionsMax == 0 {
+			deletions.Wait()
+		}
+	}
+	deletions.Wait()
+	for i, t := range topics {
+		rt := kmsg.NewDeleteTopicsResponseTopic()
+		rt.Topic, rt.TopicID = t.Topic, t.TopicID
+		res, withID := results[i], t.TopicID != [16]byte{}
 		if res.Err == nil {
 			rt.Topic, rt.TopicID = &res.Name, res.ID
 		} else if res.Err == errTopicDenied && res.Name != "" {
@@ -82,9 +95,10 @@ func handleDeleteTopics(c *conn, r kmsg.Request) kmsg.Response {
 	return resp
 }
 
-// deleteTopic deletes a topic, which is given by id if the name is empty, if the client has the permission on the
-// topic. A denial shows the topic's name, or that it does not exist, only to a client that may describe the topic.
-func (c *conn) deleteTopic(ctx context.Context, name string, id [16]byte) TopicResult {
+// authorizeDeletion returns a result with an error unless the client may delete a topic, which is given by id if the
+// name is empty. A denial shows the topic's name, or that it does not exist, only to a client that may describe the
+// topic.
+func (c *conn) authorizeDeletion(name string, id [16]byte) TopicResult {
 	b, g := c.srv.cfg.Backend, &c.wr.grant
 	t, exists := b.TopicByID(id)
 	if name != "" {
@@ -102,5 +116,5 @@ func (c *conn) deleteTopic(ctx context.Context, name string, id [16]byte) TopicR
 	case !exists:
 		return TopicResult{Err: ErrUnknownTopic}
 	}
-	return b.DeleteTopic(ctx, name, id)
+	return TopicResult{}
 }
