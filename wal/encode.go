@@ -3,6 +3,8 @@ package wal
 import (
 	"encoding/binary"
 	"fmt"
+
+	"dyno/internal/shrink"
 )
 
 // add encodes one submission into frames.
@@ -89,7 +91,7 @@ func (w *flusher) dropIfRemoved(st *stream) {
 	}
 	w.l.mu.Lock()
 	defer w.l.mu.Unlock()
-	delete(w.l.streams, st.id)
+	shrink.Delete(&w.l.streams, &w.l.peak, st.id)
 }
 
 // fits reports whether a record fits into the frame at pos, given the current sizes of the frame and the segment. A

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"dyno/internal/shrink"
 	"dyno/internal/sleep"
 	"dyno/wal/vfs"
 )
@@ -62,7 +63,8 @@ type Log struct {
 	// Only the flusher writes the fields below, so it may read them without mu.
 	mu      sync.RWMutex
 	streams map[uint64]*stream
-	segs    []*segment // oldest first; records are appended to the last segment
+	peak    shrink.Peak // of streams
+	segs    []*segment  // oldest first; records are appended to the last segment
 }
 
 // Open recovers the log in opts.Dir, creating it if necessary, and starts the flusher and pool goroutines. It reads

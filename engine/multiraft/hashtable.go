@@ -46,11 +46,7 @@ func (s *shards[T]) of(hash uint64) *atomic.Pointer[table[T]] { return &s[hash>>
 func (s *shards[T]) insert(hash uint64, v *T) {
 	p := s.of(hash)
 	old := p.Load()
-	size := uint64(4)
-	for size < 2*uint64(old.n+1) {
-		size *= 2
-	}
-	t := &table[T]{mask: size - 1, slot: make([]slot[T], size)}
+	t := newTable[T](old.n + 1)
 	for _, e := range old.slot {
 		if e.v != nil {
 			t.put(e)
@@ -58,6 +54,15 @@ func (s *shards[T]) insert(hash uint64, v *T) {
 	}
 	t.put(slot[T]{hash, v})
 	p.Store(t)
+}
+
+// newTable returns an empty table with room for n values.
+func newTable[T any](n int) *table[T] {
+	size := uint64(4)
+	for size < 2*uint64(n) {
+		size *= 2
+	}
+	return &table[T]{mask: size - 1, slot: make([]slot[T], size)}
 }
 
 func (t *table[T]) put(e slot[T]) {
@@ -73,7 +78,7 @@ func (t *table[T]) put(e slot[T]) {
 func (s *shards[T]) remove(hash uint64, v *T) {
 	p := s.of(hash)
 	old := p.Load()
-	t := &table[T]{mask: old.mask, slot: make([]slot[T], len(old.slot))}
+	t := newTable[T](old.n)
 	for _, e := range old.slot {
 		if e.v != nil && e.v != v {
 			t.put(e)

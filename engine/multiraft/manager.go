@@ -16,6 +16,7 @@ import (
 	"dyno/engine/ids"
 	"dyno/engine/replica"
 	"dyno/engine/transport"
+	"dyno/internal/shrink"
 	"dyno/wal"
 )
 
@@ -39,6 +40,7 @@ type Manager struct {
 
 	mu      sync.Mutex             // guards the open and closed fields, and writes to groups
 	open    map[ids.GroupID]*Group // includes groups that are being opened or removed
+	peak    shrink.Peak            // of open
 	closed  bool
 	closing chan struct{} // closed when Close begins
 	ended   chan struct{} // closed when Close has finished
@@ -268,7 +270,7 @@ func (m *Manager) remove(ctx context.Context, id ids.GroupID, deleteLog bool) er
 func (g *Group) remove(done chan error, deleteLog bool) {
 	w := g.w
 	g.rep.Stop(replica.ErrStopped)
-	delete(w.groups, g.spec.Group)
+	shrink.Delete(&w.groups, &w.groupsPeak, g.spec.Group)
 	w.touch(g)
 	if err := g.m.failure(); err != nil || w.closing {
 		done <- cmp.Or(err, replica.ErrStopped)
@@ -288,7 +290,7 @@ func (m *Manager) forget(g *Group) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.groups.remove(mix(uint64(g.spec.Group)), g)
-	delete(m.open, g.spec.Group)
+	shrink.Delete(&m.open, &m.peak, g.spec.Group)
 }
 
 // List returns the status of all open groups, sorted by id.

@@ -125,6 +125,9 @@ func (q *runQueue) pop() tailRun {
 // purge removes the runs of closed groupLogs.
 func (q *runQueue) purge() {
 	q.runs = slices.DeleteFunc(q.runs, func(r tailRun) bool { return r.log == nil || r.log.closed })
+	if len(q.runs) < cap(q.runs)/4 {
+		q.runs = append([]tailRun(nil), q.runs...)
+	}
 	q.bytes, q.popped = 0, 0
 	for _, r := range q.runs {
 		q.bytes += r.bytes

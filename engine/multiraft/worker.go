@@ -15,6 +15,7 @@ import (
 	"dyno/engine/transport"
 	"dyno/internal/diskreserve"
 	"dyno/internal/mutant"
+	"dyno/internal/shrink"
 )
 
 // worker runs the replicas of a subset of the groups on one goroutine. Each pass over its mailbox, called a drain, has
@@ -42,6 +43,7 @@ type worker struct {
 	inflight   []*batch
 	free       []*batch
 	groups     map[ids.GroupID]*Group
+	groupsPeak shrink.Peak
 	touched    []*Group
 	ticking    []*Group
 	unelected  int // number of ticking groups that waited for their first leader at the last tick

@@ -7,6 +7,7 @@ import (
 
 	"dyno/engine/ids"
 	"dyno/engine/replica"
+	"dyno/internal/shrink"
 )
 
 // A partition that forgot a recent producer would store that producer's retry a second time. The memory for producers
@@ -54,6 +55,7 @@ type ProducerBudget struct {
 type topicTable struct {
 	mu   sync.Mutex
 	byID map[ids.TopicID]*topicUse // guarded by mu
+	peak shrink.Peak               // of byID
 }
 
 // table returns the table of topics, which it creates on the first call.
@@ -186,7 +188,7 @@ func (p *Partition) ReleaseBudget() {
 		t.mu.Lock()
 		defer t.mu.Unlock()
 		if a.topic.partitions--; a.topic.partitions == 0 {
-			delete(t.byID, a.topic.id)
+			shrink.Delete(&t.byID, &t.peak, a.topic.id)
 		}
 	})
 }

@@ -1,7 +1,6 @@
 package adminhttp
 
 import (
-	"maps"
 	"sync"
 	"time"
 
@@ -11,6 +10,7 @@ import (
 	"dyno/engine/internal/hosting"
 	"dyno/engine/partition"
 	"dyno/engine/replica"
+	"dyno/internal/shrink"
 )
 
 // sampleInterval is the period over which rates are measured.
@@ -73,6 +73,7 @@ func (h *replicaHistory) led(n *Parts, r *hosting.Replica) admin.Led {
 type meter struct {
 	mu     sync.Mutex // guards the fields below
 	topics map[ids.TopicID]topicMeter
+	peak   shrink.Peak // of topics
 	// histories is replaced by each sample, so the goroutine that samples may read it without the lock.
 	histories map[ids.GroupID]replicaHistory
 }
@@ -108,7 +109,11 @@ func (m *meter) sample(n *Parts, elapsed time.Duration) {
 	}
 	m.histories = histories
 	img := n.Meta.Image()
-	maps.DeleteFunc(m.topics, func(id ids.TopicID, _ topicMeter) bool { _, ok := img.TopicByID(id); return !ok })
+	for id := range m.topics {
+		if _, exists := img.TopicByID(id); !exists {
+			shrink.Delete(&m.topics, &m.peak, id)
+		}
+	}
 	perSecond := func(count int64) float64 { return float64(count) / elapsed.Seconds() }
 	for id, t := range m.topics {
 		m.topics[id] = topicMeter{t.total, t.total, admin.Rates{

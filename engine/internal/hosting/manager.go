@@ -18,6 +18,7 @@ import (
 	"dyno/engine/replica"
 	"dyno/engine/store"
 	"dyno/engine/variants"
+	"dyno/internal/shrink"
 	"dyno/internal/sleep"
 	"dyno/wal"
 )
@@ -64,7 +65,7 @@ type Spec struct {
 
 // Manager holds the replicas of one node. Any goroutine may look replicas up, at any time. Replicas may be opened,
 // updated and removed only after Attach, and each replica by only one goroutine at a time. If there are damaged
-// replicas, that must be the same goroutine for all replicas.
+// replicas, one goroutine must make all calls other than Remove.
 type Manager struct {
 	removals atomic.Int64
 
@@ -81,8 +82,9 @@ type Manager struct {
 	draining  atomic.Pointer[drainingNodes]            // nil unless another node's disk is full; see NoteFull
 	producers atomic.Pointer[partition.ProducerBudget] // nil before Attach
 
-	mu      sync.Mutex // guards byGroup and damaged
+	mu      sync.Mutex // guards the fields below
 	byGroup map[ids.GroupID]*Replica
+	peak    shrink.Peak // of byGroup
 	damaged map[ids.GroupID]*Damaged
 }
 
@@ -267,7 +269,7 @@ func (m *Manager) Remove(r *Replica) error {
 	m.removals.Add(1)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	delete(m.byGroup, r.Group.ID())
+	shrink.Delete(&m.byGroup, &m.peak, r.Group.ID())
 	return nil
 }
 

@@ -18,6 +18,7 @@ import (
 	"dyno/internal/iosched"
 	"dyno/internal/mutant"
 	"dyno/internal/problem"
+	"dyno/internal/shrink"
 	"dyno/internal/sleep"
 )
 
@@ -51,6 +52,7 @@ type EraserConfig struct {
 type Eraser struct {
 	cfg      EraserConfig
 	ledger   ledger
+	peak     shrink.Peak // of ledger.Replicas
 	unsaved  bool
 	removals int64
 	due      time.Time                 // zero if nothing waits to be erased
@@ -157,7 +159,8 @@ func (e *Eraser) look() map[ids.GroupID]deletions {
 	}
 	for g, old := range e.ledger.Replicas {
 		if _, open := now[g]; !open && replicas.Get(g) == nil && !replicas.IsDamaged(g) {
-			e.schedule(old.LagMS)
+			e.schedule(old.LagMS) // the ledger now has the due time, and so does not need the replica
+			shrink.Delete(&e.ledger.Replicas, &e.peak, g)
 		} else if !open {
 			old.closed = true // its entries stay in the WAL, so the WAL must be emptied again once it is open
 			now[g] = old
