@@ -10,6 +10,7 @@ import (
 	"dyno/engine/ids"
 	"dyno/engine/internal/datadir"
 	"dyno/engine/internal/hosting"
+	"dyno/engine/internal/leadership"
 	"dyno/engine/internal/lifecycle"
 	"dyno/engine/metadata"
 	"dyno/engine/replica"
@@ -19,26 +20,51 @@ import (
 
 // wakeups holds the signals that wake the control loops after an event. The signals are created before the loops start.
 type wakeups struct {
-	reconciler, leadership, groups, transactions, offloader, fullPeers lifecycle.Signal
+	reconciler, recheck, groups, transactions, offloader, fullPeers lifecycle.Signal
+
+	leadership *leadership.Pending
 }
 
 func newWakeups() wakeups {
 	return wakeups{
 		lifecycle.NewSignal(), lifecycle.NewSignal(), lifecycle.NewSignal(), lifecycle.NewSignal(),
-		lifecycle.NewSignal(), lifecycle.NewSignal(),
+		lifecycle.NewSignal(), lifecycle.NewSignal(), leadership.NewPending(),
 	}
 }
 
 // metadataChanged is called after every change of the metadata. It must not block.
-func (w wakeups) metadataChanged(_ *metadata.Image, changes []metadata.Change) {
-	w.fullPeers.Notify()
-	w.reconciler.Notify()
-	for i := range changes {
-		if k := changes[i].Kind; k == metadata.ReplicasSet || k == metadata.MetaReplicasSet {
-			w.leadership.Notify() // a reassignment may be ready for its next step
-			return
+func (n *Node) metadataChanged(_ *metadata.Image, changes []metadata.Change) {
+	n.meta.ReleaseOldImage()
+	n.wake.fullPeers.Notify()
+	n.wake.reconciler.Notify()
+	for _, c := range changes { // a reassignment may be ready for its next step
+		switch c.Kind {
+		case metadata.MetaReplicasSet:
+			n.wake.leadership.AddAll()
+		case metadata.ReplicasSet:
+			for i := range c.Topic.Partitions {
+				n.wake.leadership.Add(c.Topic.Partitions[i].Group)
+			}
 		}
 	}
+}
+
+// groupEvents receives the events of the Raft workers. It notifies the loops that visit only what has changed, because
+// the queue may drop an event. It does not block.
+type groupEvents struct {
+	wake  wakeups
+	queue *events.Queue
+}
+
+// Event implements events.Listener.
+func (l groupEvents) Event(e events.Event) {
+	switch e := e.(type) {
+	case events.ReplicaDamaged:
+		l.wake.recheck.Notify() // closes the replica, if a repair can help or its log conflicts
+	case events.BecameLeader:
+		l.wake.leadership.Add(e.Group)
+	}
+	l.queue.Event(e)
 }
 
 // eventLog logs events, wakes the loops that react to them, and passes them to Config.Listener. It runs on the
@@ -65,21 +91,19 @@ func (l eventLog) Event(e events.Event) {
 	switch e := e.(type) {
 	case events.ReplicaDamaged:
 		l.log.Error("replica damaged", "group", e.Group, "replica", e.Replica, "err", e.Err)
-		l.wake.reconciler.Notify() // closes the replica, if a repair can help or its log conflicts
 		if e.Group == ids.MetadataGroup {
 			l.metadataStopped(e.Err)
 		}
 	case events.ReplicaRolledBack:
 		problem.Note(l.log, problem.FilesLost, fmt.Sprint("group ", e.Group), errReplicaRolledBack)
 	case events.BecameLeader:
-		l.wake.leadership.Notify()
 		l.wake.groups.Notify()
 		l.wake.transactions.Notify()
 		l.log.Debug("became the leader", "group", e.Group, "term", e.Term)
 	case events.LogFailed:
 		l.log.Error("log failed", "err", e.Err)
 	case events.DiskFull:
-		l.wake.leadership.Notify()
+		l.wake.leadership.AddAll()
 		l.wake.offloader.Notify()
 		l.logDiskFull(e.Err)
 	case events.DiskRoom:

@@ -155,7 +155,7 @@ func newNode(c Config, dir *datadir.Dir) *Node {
 	n.events = events.NewQueue(eventLog{n.logger, dir, n.life, n.wake, c.Listener})
 	meta := metastore.Config{
 		Dir: dir, Now: c.Now, Log: n.logger, ReplicasMax: n.replicasMaxOf,
-		State:    metadata.New(metadata.Config{OnChange: n.wake.metadataChanged, BytesMax: n.memory.Metadata}),
+		State:    metadata.New(metadata.Config{OnChange: n.metadataChanged, BytesMax: n.memory.Metadata}),
 		Static:   map[string]string{"broker.id": strconv.Itoa(int(dir.Node)), "broker.rack": c.Rack},
 		OnDamage: func(err error) { n.repairer.Report(ids.MetadataGroup, err) },
 	}
@@ -323,7 +323,7 @@ func (n *Node) openRaft() (err error) {
 	experiment, now, reserves := n.cfg.Experiment, n.cfg.Now, n.cfg.reserves()
 	n.indexBudget = reclaim.NewIndexBudget(n.log, n.walIndexBudget)
 	cfg := multiraft.Config{
-		Node: n.dir.Node, Log: n.raftLog(), Listener: n.events, TailBytes: n.memory.TailMax,
+		Node: n.dir.Node, Log: n.raftLog(), Listener: groupEvents{n.wake, n.events}, TailBytes: n.memory.TailMax,
 		Tick: n.cfg.Timeouts.tick(), Poll: experiment.PollInterval(), Clock: n.cfg.BootTime,
 		Workers: n.workers(), MailboxBytesMax: n.memory.Mailbox, ReadAheadBytesMax: n.memory.ReadAhead,
 		ProposalBytesMax: n.memory.Proposals,
@@ -422,7 +422,7 @@ func (n *Node) openReplicas() (err error) {
 	n.holdBackForCleaning()
 	n.reconciler, err = reconcile.Start(reconcile.Config{
 		Life: n.life, Meta: n.meta, Raft: n.raft, Storage: n.storage, Replicas: n.replicas, Client: n.client(),
-		Backup: n.cfg.Backup, Wake: n.wake.reconciler, Log: n.logger,
+		Backup: n.cfg.Backup, Wake: n.wake.reconciler, Recheck: n.wake.recheck, Log: n.logger,
 	})
 	if err != nil {
 		return err

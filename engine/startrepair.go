@@ -21,7 +21,7 @@ type ScrubConfig struct {
 
 func (n *Node) newRepairer() *repair.Repairer {
 	cfg := repair.Config{
-		Dir: n.dir, Life: n.life, Meta: n.meta, Replicas: n.replicas, Reconcile: n.wake.reconciler, Log: n.logger,
+		Dir: n.dir, Life: n.life, Meta: n.meta, Replicas: n.replicas, Reconcile: n.wake.recheck, Log: n.logger,
 		ScrubEvery: n.cfg.Scrub.Every,
 	}
 	if !n.cfg.Scrub.Off {

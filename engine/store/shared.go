@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"dyno/internal/mutant"
+	"dyno/internal/shrink"
 	"dyno/internal/sleep"
 	"dyno/wal"
 	"dyno/wal/vfs"
@@ -36,6 +37,7 @@ type Shared struct {
 	mu sync.Mutex
 	// guarded by mu
 	open map[string]*Log // the open logs, by directory
+	peak shrink.Peak     // of open
 	// live holds the referenced bytes of each segment, for the logs that are counted. A total may be too high, but is
 	// too low only if the segment is held.
 	live map[uint64]int64
@@ -268,7 +270,7 @@ func (s *Shared) holdClosed(l *Log) {
 	if s.open[dir] != l {
 		return
 	}
-	delete(s.open, dir)
+	shrink.Delete(&s.open, &s.peak, dir)
 	if mutant.ForgetClosed.On() {
 		s.changes.recount = true
 		return

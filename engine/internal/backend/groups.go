@@ -78,7 +78,7 @@ func (g *Groups) config(h *hosting.Replica, term ids.Term, barrier bool) coordin
 		Visible:  g.visible,
 		Own:      g.ApplyGroupConfigs,
 		Migrates: func() bool { return g.meta.Image().Level() >= metadata.LevelMixed },
-		Version:  func() uint64 { return uint64(g.meta.Image().Index) }, Barrier: barrier,
+		Version:  g.meta.TopicsVersion, Barrier: barrier,
 		PastMS: func() (ms int64, sure bool) { c := g.raft.Clock(); return c.Past, c.Sure },
 		NowMS:  func() int64 { return g.raft.Clock().Now }, NewID: rand.Text,
 		Logger: g.log.With("partition", h.Number),

@@ -109,11 +109,11 @@ func (m *Manager) DamagedCount() int64 {
 	return int64(len(m.damaged))
 }
 
-// RemoveDamaged deletes the data of each closed replica that is no longer assigned to this node. The map argument lists
-// the assigned replicas. If a deletion fails, RemoveDamaged passes the error to the callback.
-func (m *Manager) RemoveDamaged(wanted map[ids.GroupID]ids.ReplicaID, failed func(ids.TopicID, error)) {
+// RemoveDamaged deletes the data of each closed replica for which the first callback returns true. If a deletion fails,
+// RemoveDamaged passes the error to the second callback.
+func (m *Manager) RemoveDamaged(unwanted func(ids.GroupID, ids.ReplicaID) bool, failed func(ids.TopicID, error)) {
 	for g, d := range m.damaged { // only this goroutine changes the map
-		if wanted[g] == d.id {
+		if !unwanted(g, d.id) {
 			continue
 		}
 		d.files.Lock()

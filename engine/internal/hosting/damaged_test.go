@@ -22,7 +22,8 @@ func TestRemovalWaitsForRepair(t *testing.T) {
 		repaired := make(chan error, 1)
 		go func() { repaired <- damaged.Change(func() error { <-time.After(time.Second); return nil }) }()
 		synctest.Wait()
-		n.RemoveDamaged(nil, func(_ ids.TopicID, err error) { t.Error(err) })
+		every := func(ids.GroupID, ids.ReplicaID) bool { return true }
+		n.RemoveDamaged(every, func(_ ids.TopicID, err error) { t.Error(err) })
 		if waited := time.Since(start); waited != time.Second {
 			t.Errorf("the removal waited for %v, want 1s", waited)
 		}

@@ -1,6 +1,7 @@
 // Package leadership does the periodic work of a partition's leader, and moves leaderships between nodes.
 //
-//	loop.go                 runs the steps below in rounds; each round reads the state of all led groups once
+//	loop.go                 runs the steps below in rounds; each round reads the state of its groups once
+//	pending.go              collects the groups for an early round
 //	diskfull.go             transfers all leaderships while the disk is full
 //	isr.go                  tracks and publishes the in-sync replicas; lag.go counts and logs the lagging replicas
 //	handover.go             transfers leaderships while the node is slow or cut off
@@ -23,5 +24,5 @@
 // # Goroutines
 //
 // Loop has one goroutine. A round starts one more goroutine for each reassignment, at most movesMax at a time, and
-// waits for these goroutines. WatchFullPeers starts one goroutine.
+// waits for these goroutines. An early round reads its groups in the same way. WatchFullPeers starts one goroutine.
 package leadership

@@ -124,7 +124,7 @@ func (m reassigner) advancePartitions(ctx context.Context, list []ledReplica) er
 }
 
 // recordFinished writes finished moves to the metadata. It combines them into one record if the cluster level allows
-// it, because each record causes every node to check all of its partitions.
+// it, because each record causes every node to check all partitions of its topics.
 func (m reassigner) recordFinished(ctx context.Context, list []metadata.Reassigned) error {
 	if len(list) > 1 && m.Meta.Image().Level() >= metadata.LevelSites {
 		_, err := m.Meta.Change(ctx, &metadata.ReassignedMany{Partitions: list})

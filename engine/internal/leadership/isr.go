@@ -34,13 +34,13 @@ type isrTracker struct {
 }
 
 // update recomputes the in-sync set of each partition in led. It returns the sets that differ from the metadata image.
+// The caller must end the lag report.
 func (t *isrTracker) update(img *metadata.Image, led []ledReplica) (changes []metadata.PartitionISR) {
 	self, silence := t.cfg.Meta.Node, int(isrSilence/t.cfg.Tick)
 	rule := isrRule{now: time.Now(), silence: silence,
 		lagTimeMax: t.cfg.Meta.Configs().Broker("replica.lag.time.max.ms").Duration(time.Millisecond),
 		down:       func(node ids.NodeID) bool { return node != self && t.cfg.Health.Of(node).Down() }}
 	t.lags.begin(img)
-	defer t.lags.end(t.cfg.Log)
 	for _, r := range led {
 		r.Leadership.Count(r.view.Term)
 		p := r.Placement(img)

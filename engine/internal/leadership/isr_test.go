@@ -83,6 +83,7 @@ func TestInSyncSetsAreApart(t *testing.T) {
 	tracker := &NewLoop(cfg, nil).isr
 	for range 2 { // the second round reuses the memory of the first round
 		changes := tracker.update(n.Meta.Image(), led)
+		tracker.lags.end(n.Log, true)
 		if len(changes) != len(want) {
 			t.Fatalf("changes %+v", changes)
 		}

@@ -139,9 +139,11 @@ func (l *Lags) recordChange(c isrChange, r ledReplica, lag ids.LogIndex) {
 	sum.maxLag = max(sum.maxLag, lag)
 }
 
-// end publishes the finished lag report and logs the changes of the in-sync sets.
-func (l *Lags) end(log *slog.Logger) {
-	l.Last.Store(l.report)
+// end logs the changes of the in-sync sets. It publishes the lag report if the report covers all partitions.
+func (l *Lags) end(log *slog.Logger, complete bool) {
+	if complete {
+		l.Last.Store(l.report)
+	}
 	for _, c := range slices.SortedFunc(maps.Keys(l.changes), func(a, b isrChange) int {
 		return cmp.Or(cmp.Compare(a.node, b.node), cmp.Compare(a.reason, b.reason))
 	}) {

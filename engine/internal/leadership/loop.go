@@ -13,6 +13,7 @@ import (
 	"dyno/engine/internal/hosting"
 	"dyno/engine/internal/lifecycle"
 	"dyno/engine/internal/metastore"
+	"dyno/engine/metadata"
 	"dyno/engine/multiraft"
 	"dyno/engine/replica"
 )
@@ -22,9 +23,16 @@ const (
 	wakeDelay      = 20 * time.Millisecond  // lets one round handle several elections won in quick succession
 	movingInterval = 100 * time.Millisecond // time between rounds while replicas are moving
 	roundTimeout   = 5 * time.Second
-	// wakeDelayPerGroup lengthens wakeDelay, because a round visits every group that the node leads. Without it, each
-	// new topic would cause a visit to all other topics.
+	// wakeDelayPerGroup lengthens wakeDelay on a node that leads many groups. Each record of new leaders copies the
+	// partitions of their topics, so the elections of a large topic must share few records.
 	wakeDelayPerGroup = 50 * time.Microsecond
+	// An early round visits all groups if more than one in fullRoundShare of them have changed, because that is cheaper
+	// than asking for each group.
+	fullRoundShare = 4
+	// readsMax limits the groups whose state an early round reads at the same time.
+	readsMax = 64
+	// oversize is the factor by which the reused memory of the rounds may exceed their need.
+	oversize = 4
 )
 
 // Config holds the node components that this package uses.
@@ -42,8 +50,9 @@ type Config struct {
 	Log      *slog.Logger
 }
 
-// Loop does the periodic leader work of one node in rounds. Only one goroutine at a time may call Round, and that
-// goroutine owns the unexported fields.
+// Loop does the periodic leader work of one node in rounds. A periodic round visits all groups that the node
+// leads. An early round visits only the pending groups, the moving groups and the metadata group, so an election or a
+// reassignment does not cost more on a node with more partitions. The Loop's goroutine owns the unexported fields.
 type Loop struct {
 	Lags     Lags
 	Disk     DiskWatcher
@@ -54,7 +63,9 @@ type Loop struct {
 	moves     moveWatch
 	groups    *ledGroups // reused by the next round, unless a Raft worker may still write to it
 	led       []ledReplica
-	abandoned uint64 // number of leaderships lost for lack of a majority, as last logged
+	ledCount  int           // number of groups in the last full round
+	moving    []ids.GroupID // the partitions that were being reassigned in the last round
+	abandoned uint64        // number of leaderships lost for lack of a majority, as last logged
 }
 
 // NewLoop returns a Loop that is not running yet.
@@ -65,26 +76,34 @@ func NewLoop(cfg *Config, registration Registration) *Loop {
 	return l
 }
 
-// Start starts a goroutine that calls Round periodically. A notification on the wake signal triggers an early call.
-func (l *Loop) Start(wake lifecycle.Signal) *lifecycle.Loop {
+// Start starts the goroutine that runs the rounds.
+func (l *Loop) Start(pending *Pending) *lifecycle.Loop {
 	return lifecycle.Go(func(ctx context.Context) {
 		timer := time.NewTimer(roundInterval)
 		defer timer.Stop()
 		due := time.Now().Add(roundInterval)
-		runIn := func(d time.Duration) {
+		fullDue := due
+		runIn := func(d time.Duration) { // never postpones a round
+			d = min(d, time.Until(due))
 			due = time.Now().Add(d)
 			timer.Reset(d)
 		}
 		for {
 			select {
 			case <-timer.C:
-				if l.Round(ctx) {
+				groups, full := pending.take(l.moving)
+				full = full || !time.Now().Before(fullDue) || len(groups) > l.ledCount/fullRoundShare
+				moving := l.round(ctx, groups, full)
+				if full {
+					fullDue = time.Now().Add(roundInterval)
+				}
+				if due = fullDue; moving {
 					runIn(movingInterval)
 				} else {
 					runIn(roundInterval)
 				}
-			case <-wake: // never postpones a round
-				runIn(min(wakeDelay+time.Duration(len(l.led))*wakeDelayPerGroup, time.Until(due)))
+			case <-pending.wake:
+				runIn(wakeDelay + time.Duration(l.ledCount)*wakeDelayPerGroup)
 			case <-ctx.Done():
 				return
 			}
@@ -92,29 +111,71 @@ func (l *Loop) Start(wake lifecycle.Signal) *lifecycle.Loop {
 	})
 }
 
-// Round does the leader's periodic work once, and reports whether a reassignment is in progress.
-func (l *Loop) Round(ctx context.Context) (moving bool) {
+// round does the leader's work once for the given groups, or for all groups if the round is full. It reports whether a
+// reassignment is in progress.
+func (l *Loop) round(ctx context.Context, groups []ids.GroupID, full bool) (moving bool) {
 	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
 	defer cancel()
-	if l.groups == nil {
-		l.groups = &ledGroups{}
-	}
-	l.groups.reset()
-	if err := l.cfg.Raft.Led(ctx, l.groups.add); err != nil {
+	if err := l.readGroups(ctx, groups, full); err != nil {
 		l.groups = nil
 		return false // the node is closing or busy
 	}
 	l.led = findReplicas(l.cfg.Replicas, l.groups.views, l.led)
+	l.moving = movingGroups(l.cfg.Meta.Image(), l.led)
 	if now := l.cfg.Raft.Stats().Abandoned; now != l.abandoned {
 		l.cfg.Log.Warn("gave up leading: no majority of the replicas answers", "groups", now-l.abandoned)
 		l.abandoned = now
 	}
 	l.Disk.check(ctx)
 	changes := l.isr.update(l.cfg.Meta.Image(), l.led)
+	l.Lags.end(l.cfg.Log, full)
 	l.HandOver.round(l.groups.find(ids.MetadataGroup), l.led) // before a wait for the controller outdates the views
 	l.isr.publish(ctx, changes)
 	transferToPreferred(l.cfg, l.led)
 	return reassigner{l.cfg, &l.moves}.advance(ctx, l.groups.find(ids.MetadataGroup), l.led)
+}
+
+// readGroups fills l.groups with the groups of a round that this node leads.
+func (l *Loop) readGroups(ctx context.Context, groups []ids.GroupID, full bool) error {
+	if l.groups == nil || cap(l.groups.views) > oversize*(l.ledCount+len(groups)+1) {
+		l.groups, l.led = &ledGroups{}, nil
+	}
+	l.groups.reset()
+	if full {
+		err := l.cfg.Raft.Led(ctx, l.groups.add)
+		if err == nil {
+			l.ledCount = len(l.groups.views)
+		}
+		return err
+	}
+	list := []*multiraft.Group{l.cfg.Meta.Group}
+	for _, g := range groups {
+		if r := l.cfg.Replicas.Get(g); r != nil && r.Group.Status().State == replica.Leader {
+			list = append(list, r.Group)
+		}
+	}
+	for chunk := range slices.Chunk(list, readsMax) {
+		var reads sync.WaitGroup
+		for _, g := range chunk {
+			reads.Go(func() {
+				if lead, _ := g.Lead(ctx); len(lead.Members) > 0 { // a group that was just removed has no members
+					l.groups.add(g, lead)
+				}
+			})
+		}
+		reads.Wait()
+	}
+	return ctx.Err()
+}
+
+// movingGroups returns the partitions that are being reassigned.
+func movingGroups(img *metadata.Image, led []ledReplica) (groups []ids.GroupID) {
+	for _, r := range led {
+		if p := r.Placement(img); p != nil && p.Target != nil {
+			groups = append(groups, p.Group)
+		}
+	}
+	return groups
 }
 
 // groupView is a snapshot of what a leader knows about its Raft group.

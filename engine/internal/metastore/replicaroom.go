@@ -24,6 +24,7 @@ type replicaRoom struct {
 	counted  *metadata.Image // the metadata that holdings describes
 	holdings map[ids.NodeID]Holding
 	proposed []metadata.Record // admitted records that add replicas, until their proposals end
+	version  uint64            // see Store.TopicsVersion
 }
 
 // update counts only the topics that have changed since the last call. The caller holds r.mu.
@@ -31,9 +32,14 @@ func (r *replicaRoom) update(img *metadata.Image) {
 	if r.counted == nil {
 		r.counted, r.holdings = &metadata.Image{}, map[ids.NodeID]Holding{}
 	}
+	changed := img.Policy() != r.counted.Policy()
 	for before, after := range img.ChangedTopics(r.counted) {
 		r.count(before, -1)
 		r.count(after, 1)
+		changed = changed || before == nil || after == nil || len(before.Partitions) != len(after.Partitions)
+	}
+	if changed {
+		r.version++
 	}
 	r.counted = img
 }
@@ -58,6 +64,22 @@ func (s *Store) Holdings() (*metadata.Image, map[ids.NodeID]Holding) {
 	defer s.room.mu.Unlock()
 	s.room.update(s.Image())
 	return s.room.counted, maps.Clone(s.room.holdings)
+}
+
+// TopicsVersion returns a number that rises when a topic is created or deleted, gains partitions, or may have become
+// visible to other users. Leaders, in-sync sets and configs do not affect it.
+func (s *Store) TopicsVersion() uint64 {
+	s.room.mu.Lock()
+	defer s.room.mu.Unlock()
+	s.room.update(s.Image())
+	return s.room.version
+}
+
+// ReleaseOldImage lets go of the image that was last counted, and thus of its deleted topics.
+func (s *Store) ReleaseOldImage() {
+	s.room.mu.Lock()
+	defer s.room.mu.Unlock()
+	s.room.update(s.Image())
 }
 
 // CheckRoom returns metadata.ErrTooMany if a node that holds some replicas has no memory for the added replicas.

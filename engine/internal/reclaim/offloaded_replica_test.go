@@ -74,7 +74,8 @@ func TestLostFilesAreDamage(t *testing.T) {
 	}
 	n.MarkDamaged(s, errors.New("damaged"), nil)
 	for _, wanted := range []ids.ReplicaID{id, id + 1} {
-		n.RemoveDamaged(map[ids.GroupID]ids.ReplicaID{group: wanted}, func(_ ids.TopicID, err error) { t.Error(err) })
+		unwanted := func(_ ids.GroupID, id ids.ReplicaID) bool { return id != wanted }
+		n.RemoveDamaged(unwanted, func(_ ids.TopicID, err error) { t.Error(err) })
 		stream, _ := stored(n, 0)
 		keep := wanted == id
 		if stream != keep || (n.DamagedCount() == 1) != keep || (n.DamagedID(group) == id) != keep {

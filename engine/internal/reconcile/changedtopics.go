@@ -4,58 +4,101 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"time"
 
+	"dyno/engine/ids"
+	"dyno/engine/internal/hosting"
 	"dyno/engine/metadata"
 )
 
-// A full round visits every partition. If each new topic caused a full round, the cost of creating many topics would be
-// quadratic. So a partial round visits only the topics that have changed since the previous round. A partial round
-// never deletes a replica.
+// A full round visits every partition. If each change of a topic caused a full round, the cost of many changes would be
+// quadratic. So a partial round visits only the topics that were created, changed or deleted since the previous round.
+// A round is full only at the start, after a change of the nodes or the broker configs, which may affect every replica,
+// for a retry, and on request (Config.Recheck).
 
-// A full round follows each partial round after fullRoundDelayPerReplica for each replica, and at most after
-// fullRoundDelayMax. The full round serves the notifications that have arrived meanwhile and did not come from the
-// metadata. They cannot be told from late notifications of changes that the partial round has already seen.
-const (
-	fullRoundDelayPerReplica = 5 * time.Millisecond
-	fullRoundDelayMax        = 5 * time.Second
-)
-
-// topicsToVisit returns the topics that the round for img must visit, sorted by name, and whether that round is full.
-func (c *Reconciler) topicsToVisit(img *metadata.Image) (topics []*metadata.Topic, full bool) {
-	old := c.visited
-	c.visited = img
-	full = old == nil || old.Index == img.Index && c.fullRoundDue.IsZero() || !img.SameNodes(old) ||
-		!c.Life.Serving() || len(c.errs) > 0 || len(c.copier.copies) > 0 || c.Replicas.DamagedCount() > 0 ||
-		!c.fullRoundDue.IsZero() && !time.Now().Before(c.fullRoundDue)
-	if !full {
-		topics, full = changedTopics(old, img)
-	}
-	if full {
-		c.fullRoundDue = time.Time{}
-		return img.Topics(), true
-	}
-	if c.fullRoundDue.IsZero() {
-		delay := time.Duration(c.Replicas.Len()) * fullRoundDelayPerReplica
-		c.fullRoundDue = time.Now().Add(min(delay, fullRoundDelayMax))
-	}
-	return topics, false
+// scope is what one round visits.
+type scope struct {
+	full    bool
+	topics  []*metadata.Topic // sorted by name
+	deleted []*metadata.Topic // in their last visited state; empty in a full round
 }
 
-// changedTopics returns the topics that were created or changed, apart from changes of their leaders and in-sync sets.
-// It returns true instead if a topic was deleted or a replica was moved.
-func changedTopics(old, img *metadata.Image) (topics []*metadata.Topic, moved bool) {
-	sameReplicas := func(a, b metadata.Partition) bool { return slices.Equal(a.Replicas, b.Replicas) }
+// nextScope returns the scope of the round for img. The caller may demand a full round.
+func (c *Reconciler) nextScope(img *metadata.Image, full bool) (s scope) {
+	old := c.visited
+	c.visited = img
+	if full || old == nil || !img.SameNodes(old) {
+		return scope{full: true, topics: img.Topics()}
+	}
 	for before, after := range img.ChangedTopics(old) {
 		switch {
-		case before == nil:
-		case after == nil, !slices.EqualFunc(before.Partitions, after.Partitions, sameReplicas):
-			return nil, true
-		case maps.Equal(before.Configs, after.Configs):
-			continue
+		case after == nil:
+			s.deleted = append(s.deleted, before)
+		case before == nil || affectsReplicas(before, after):
+			s.topics = append(s.topics, after)
 		}
-		topics = append(topics, after)
 	}
-	slices.SortFunc(topics, func(a, b *metadata.Topic) int { return strings.Compare(a.Name, b.Name) })
-	return topics, false
+	slices.SortFunc(s.topics, func(a, b *metadata.Topic) int { return strings.Compare(a.Name, b.Name) })
+	return s
+}
+
+// affectsReplicas reports whether a topic has changed in more than its leaders and in-sync sets.
+func affectsReplicas(before, after *metadata.Topic) bool {
+	samePlacement := func(a, b metadata.Partition) bool {
+		return slices.Equal(a.Replicas, b.Replicas) && slices.Equal(a.Initial, b.Initial) &&
+			a.Since == b.Since && a.Wanted == b.Wanted
+	}
+	return !maps.Equal(before.Configs, after.Configs) ||
+		!slices.EqualFunc(before.Partitions, after.Partitions, samePlacement)
+}
+
+// assignment holds the id of this node's replica in each group that a round visits. The id is 0 if the node must not
+// have a replica.
+type assignment struct {
+	full     bool // the round also visits the groups that the metadata does not know
+	replicas map[ids.GroupID]ids.ReplicaID
+}
+
+func (a assignment) visits(g ids.GroupID) bool {
+	_, listed := a.replicas[g]
+	return listed || a.full
+}
+
+// excludes reports whether the round must delete the data of the given replica.
+func (a assignment) excludes(g ids.GroupID, id ids.ReplicaID) bool {
+	return a.visits(g) && a.replicas[g] != id
+}
+
+// count returns the number of replicas that the node must have.
+func (a assignment) count() (n int) {
+	for _, id := range a.replicas {
+		if id != 0 {
+			n++
+		}
+	}
+	return n
+}
+
+// hosted returns the replicas that the node has in the visited groups, like hosting.Manager.All.
+func (a assignment) hosted(m *hosting.Manager) (list []*hosting.Replica) {
+	if a.full {
+		return m.All()
+	}
+	for _, g := range slices.Sorted(maps.Keys(a.replicas)) {
+		if r := m.Get(g); r != nil {
+			list = append(list, r)
+		}
+	}
+	return list
+}
+
+// unvisited returns a copy of the failures of the topics that the round does not visit.
+func (s scope) unvisited(old failures) failures {
+	if s.full || len(old) == 0 {
+		return failures{}
+	}
+	kept := maps.Clone(old)
+	for _, t := range slices.Concat(s.topics, s.deleted) {
+		delete(kept, t.ID)
+	}
+	return kept
 }

@@ -78,13 +78,16 @@ func (c *Reconciler) loadConflicts(img *metadata.Image) error {
 }
 
 // reconcileConflicts guards the replicas that have found a conflict, and carries out the operator's decisions.
-func (c *Reconciler) reconcileConflicts(img *metadata.Image, errs failures) {
-	for _, r := range c.Replicas.List() {
-		if errors.Is(r.Group.Status().Damage, replica.ErrConflict) {
+func (c *Reconciler) reconcileConflicts(img *metadata.Image, wanted assignment, errs failures) {
+	for _, r := range wanted.hosted(c.Replicas) {
+		if !r.Removed() && errors.Is(r.Group.Status().Damage, replica.ErrConflict) {
 			c.conflicts[r.Group.ID()] = newConflict(r.Name, r.Topic, r.Number, r.Group.Replica())
 		}
 	}
 	for g, k := range c.conflicts {
+		if !wanted.visits(g) {
+			continue
+		}
 		if err := c.reconcileConflict(img, g, k); err != nil {
 			errs.add(k.topic, fmt.Errorf("handle the conflict of %s: %w", k.name, err))
 		}

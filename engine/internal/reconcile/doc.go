@@ -1,7 +1,7 @@
 // Package reconcile keeps the replicas of a node in line with the metadata. It opens the replicas that the metadata
-// places on the node, deletes all other replicas, and applies changed settings (reconciler.go). A new topic needs only
-// a partial round (changedtopics.go). A new replica can first copy its records from a backup (frombackup.go). Package
-// hosting implements the replicas themselves.
+// places on the node, deletes all other replicas, and applies changed settings (reconciler.go). A round visits only
+// the changed topics (changedtopics.go). A new replica can first copy its records from a backup (frombackup.go).
+// Package hosting implements the replicas themselves.
 //
 // # Invariants
 //
@@ -19,5 +19,6 @@
 //
 // # Goroutines
 //
-// One goroutine runs the rounds. Each copy from a backup adds one goroutine, plus one for its read in progress.
+// One goroutine runs the rounds. A round deletes replicas on up to removalsMax goroutines, and waits for them. Each
+// copy from a backup adds one goroutine, plus one for its read in progress.
 package reconcile

@@ -127,9 +127,9 @@ func (c *copier) stopIfRecovered(p *metadata.Partition, id ids.ReplicaID) {
 }
 
 // dropUnwanted stops copying the replicas that are no longer assigned to this node, and deletes their files.
-func (c *copier) dropUnwanted(wanted map[ids.GroupID]ids.ReplicaID, errs failures) {
+func (c *copier) dropUnwanted(wanted assignment, errs failures) {
 	for g, job := range c.copies {
-		if wanted[g] == job.replica {
+		if !wanted.excludes(g, job.replica) {
 			continue
 		}
 		job.stop()
@@ -154,7 +154,7 @@ func (j *copyJob) stop() {
 }
 
 func (c *copier) run(ctx context.Context, job *copyJob) {
-	defer c.Wake.Notify()
+	defer c.Recheck.Notify()
 	defer close(job.done)
 	defer c.running.Add(-1)
 	defer job.cancel()

@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -33,6 +34,7 @@ type Config struct {
 	Client   *admin.Client    // nil for a single node
 	Backup   Backup           // may be nil
 	Wake     lifecycle.Signal // notified after each change of the metadata
+	Recheck  lifecycle.Signal // notified when a replica must be closed or opened without a change of the metadata
 	Log      *slog.Logger
 }
 
@@ -48,11 +50,11 @@ type Reconciler struct {
 	copier        copier
 	conflicts     map[ids.GroupID]*conflict
 	visited       *metadata.Image // the metadata of the last round
-	fullRoundDue  time.Time       // zero if the last round was full; see changedtopics.go
+	stranded      failures        // the partitions that can never replay their logs; see awaitSingleVoters
 
 	mu      sync.Mutex    // guards the fields below
 	applied ids.LogIndex  // metadata log index that the last reconciliation acted on
-	errs    failures      // errors of the last reconciliation
+	errs    failures      // errors of each topic in the last round that has visited the topic
 	round   chan struct{} // closed and replaced after each reconciliation
 }
 
@@ -69,7 +71,7 @@ func Start(cfg Config) (*Reconciler, error) {
 	if err := c.Storage.RemoveLeftovers(img, c.Meta.Node, slices.Collect(maps.Keys(c.conflicts))...); err != nil {
 		return nil, err
 	}
-	if err := c.reconcile(); err != nil {
+	if err := c.reconcile(true); err != nil {
 		return nil, errors.Join(err, c.closeReplicas())
 	}
 	c.Storage.WAL.DropHeads()
@@ -96,11 +98,11 @@ func (c *Reconciler) closeReplicas() error {
 const retryPause = time.Second
 
 func (c *Reconciler) run(ctx context.Context) {
-	retry := time.NewTimer(retryPause)
-	defer retry.Stop()
-	if c.Meta.SaveLevel() == nil && len(c.conflicts) == 0 {
-		retry.Stop() // the first reconciliation has succeeded, so there is nothing to retry
+	var retry <-chan time.Time // nil unless a full round is scheduled
+	if c.Meta.SaveLevel() != nil || len(c.conflicts) > 0 {
+		retry = time.After(retryPause)
 	}
+	failing := false
 	campaignTick := time.NewTicker(campaignInterval)
 	defer campaignTick.Stop()
 	for {
@@ -109,25 +111,30 @@ func (c *Reconciler) run(ctx context.Context) {
 		} else {
 			campaignTick.Stop()
 		}
+		full := true
 		select {
 		case <-c.Wake:
-		case <-retry.C:
+			full = false
+		case <-c.Recheck:
+		case <-retry:
+			retry = nil
 		case <-campaignTick.C:
 			continue
 		case <-ctx.Done():
 			return
 		}
-		retry.Stop()
-		err := errors.Join(c.reconcile(), c.Meta.SaveLevel())
+		err := errors.Join(c.reconcile(full), c.Meta.SaveLevel())
 		problem.Attempt(c.Log, problem.TaskFailing, "open and delete replicas", err)
-		if err != nil {
+		switch { // a stream of changes must not postpone a retry
+		case err != nil && (retry == nil || !failing):
 			c.Log.Error("could not apply the metadata to the local replicas; retrying", "err", err)
-			retry.Reset(retryPause)
-		} else if !c.fullRoundDue.IsZero() {
-			retry.Reset(time.Until(c.fullRoundDue))
-		} else if len(c.conflicts) > 0 {
-			retry.Reset(guardInterval)
+			retry = time.After(retryPause)
+		case err == nil && len(c.conflicts) == 0:
+			retry = nil
+		case retry == nil:
+			retry = time.After(guardInterval)
 		}
+		failing = err != nil
 	}
 }
 
@@ -180,8 +187,9 @@ func (c *Reconciler) Await(ctx context.Context, index ids.LogIndex, topic ids.To
 	}
 }
 
-// reconcile opens, updates and deletes replicas to match the current metadata, and returns all errors.
-func (c *Reconciler) reconcile() error {
+// reconcile opens, updates and deletes replicas to match the current metadata, and returns all errors that
+// remain. Unless the round is full, it visits only the changed topics.
+func (c *Reconciler) reconcile(full bool) error {
 	view := c.Meta.Configs()
 	if err := c.Meta.CheckMember(view.Image); err != nil {
 		c.Life.Fail(err)
@@ -189,19 +197,14 @@ func (c *Reconciler) reconcile() error {
 	}
 	members := hosting.Members(c.Meta.Members())
 	c.Meta.Group.SetMembers(members)
-	topics, full := c.topicsToVisit(view.Image)
-	wanted, errs := c.wanted(topics), failures{}
-	if full {
-		c.reconcileConflicts(view.Image, errs)
-		for _, r := range c.Replicas.All() {
-			if g := r.Group.ID(); wanted[g] == 0 && c.conflicts[g] == nil {
-				errs.add(r.Topic, c.Replicas.Remove(r))
-			}
-		}
-		c.Replicas.RemoveDamaged(wanted, errs.add)
-		c.copier.dropUnwanted(wanted, errs)
-	}
-	for _, t := range topics {
+	visit := c.nextScope(view.Image, full)
+	wanted, errs := c.wanted(visit), visit.unvisited(c.errs)
+	c.reconcileConflicts(view.Image, wanted, errs)
+	c.removeUnwanted(wanted, errs)
+	c.Replicas.RemoveDamaged(wanted.excludes, errs.add)
+	c.copier.dropUnwanted(wanted, errs)
+	wantedCount := wanted.count()
+	for _, t := range visit.topics {
 		settings := partition.Settings(view.TopicSettings(t))
 		if hosting.IsInternal(t.Name) { // a coordinator needs the last record of each key, however old it is
 			settings.RetentionMS, settings.RetentionBytes, settings.Restoring = -1, -1, false
@@ -213,8 +216,8 @@ func (c *Reconciler) reconcile() error {
 			if p.On(c.Meta.Node) == 0 || c.conflicts[p.Group] != nil {
 				continue
 			}
-			if !c.Life.Serving() {
-				c.Life.SetProgress("opening partitions: %d of %d", c.Replicas.Len(), len(wanted))
+			if visit.full && !c.Life.Serving() {
+				c.Life.SetProgress("opening partitions: %d of %d", c.Replicas.Len(), wantedCount)
 			}
 			settings := settings // As in Kafka, a partition needs no more copies than its replication factor.
 			settings.MinInsyncReplicas = min(settings.MinInsyncReplicas, max(len(p.Replicas), p.Wanted))
@@ -226,15 +229,34 @@ func (c *Reconciler) reconcile() error {
 	}
 	c.copier.start()
 	c.Raft.KeepNodes(members) // groups are opened with their initial members, which may have left the cluster
-	if stranded := c.awaitSingleVoters(topics, errs); full {
-		problem.Raise(c.Log, problem.FilesLost, "a partition with one replica", stranded)
-	}
+	c.awaitSingleVoters(visit, errs)
 	c.mu.Lock()
 	c.applied, c.errs = view.Image.Index, errs
 	close(c.round)
 	c.round = make(chan struct{})
 	c.mu.Unlock()
 	return errs.join()
+}
+
+// removalsMax limits the replicas that are deleted at the same time, and thus share the syncs of the WAL.
+const removalsMax = 16
+
+// removeUnwanted deletes the open replicas that the metadata does not assign to this node.
+func (c *Reconciler) removeUnwanted(wanted assignment, errs failures) {
+	unwanted := slices.DeleteFunc(wanted.hosted(c.Replicas), func(r *hosting.Replica) bool {
+		return wanted.replicas[r.Group.ID()] != 0 || c.conflicts[r.Group.ID()] != nil
+	})
+	for chunk := range slices.Chunk(unwanted, removalsMax) {
+		results := make([]error, len(chunk))
+		var removals sync.WaitGroup
+		for i, r := range chunk {
+			removals.Go(func() { results[i] = c.Replicas.Remove(r) })
+		}
+		removals.Wait()
+		for i, r := range chunk {
+			errs.add(r.Topic, results[i])
+		}
+	}
 }
 
 // internalSegmentBytes returns the limit on segment.bytes for an internal topic. A new coordinator loads its whole
@@ -315,18 +337,22 @@ func (c *Reconciler) open(s hosting.Spec) error {
 	return nil
 }
 
-// wanted returns the ids of the replicas that the metadata assigns to this node, by group. After a forced recovery it
-// also gives damaged and partly copied replicas their new ids, so that the reconciler does not delete them.
-func (c *Reconciler) wanted(topics []*metadata.Topic) map[ids.GroupID]ids.ReplicaID {
-	wanted := map[ids.GroupID]ids.ReplicaID{}
-	for _, t := range topics {
+// wanted returns the replicas that the metadata assigns to this node. After a forced recovery it also gives damaged and
+// partly copied replicas their new ids, so that the reconciler does not delete them.
+func (c *Reconciler) wanted(visit scope) assignment {
+	wanted := assignment{full: visit.full, replicas: map[ids.GroupID]ids.ReplicaID{}}
+	for _, t := range visit.deleted {
+		for i := range t.Partitions {
+			wanted.replicas[t.Partitions[i].Group] = 0
+		}
+	}
+	for _, t := range visit.topics {
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
 			id := p.On(c.Meta.Node)
-			if id == 0 {
+			if wanted.replicas[p.Group] = id; id == 0 {
 				continue
 			}
-			wanted[p.Group] = id
 			c.copier.stopIfRecovered(p, id)
 			if old := c.Replicas.DamagedID(p.Group); old != 0 && recovered(old, p, id) {
 				c.Replicas.RenewDamaged(p.Group, id)
@@ -345,6 +371,15 @@ func (f failures) add(t ids.TopicID, err error) {
 	}
 }
 
+// example returns one of the errors, and the same error for the same failures. It returns nil if there is none.
+func (f failures) example() error {
+	if len(f) == 0 {
+		return nil
+	}
+	byID := func(a, b ids.TopicID) int { return bytes.Compare(a[:], b[:]) }
+	return f[slices.MinFunc(slices.Collect(maps.Keys(f)), byID)][0]
+}
+
 func (f failures) join() error {
 	var all []error
 	for _, list := range f {
@@ -353,23 +388,24 @@ func (f failures) join() error {
 	return errors.Join(all...)
 }
 
-// awaitSingleVoters waits until every single-replica partition of the topics has replayed its log. It returns the error
-// of a partition that can never do so, which must not keep the node from serving its other partitions.
-func (c *Reconciler) awaitSingleVoters(topics []*metadata.Topic, errs failures) (stranded error) {
+// awaitSingleVoters waits until every single-replica partition of the visited topics has replayed its log. A partition
+// that can never do so is only reported, because it must not keep the node from serving its other partitions.
+func (c *Reconciler) awaitSingleVoters(visit scope, errs failures) {
+	c.stranded = visit.unvisited(c.stranded)
 	ctx, cancel := context.WithTimeout(context.Background(), lifecycle.StartTimeout)
 	defer cancel()
-	for _, t := range topics {
+	for _, t := range visit.topics {
 		for i := range t.Partitions {
 			r := c.Replicas.Directory.ByID(t.ID, ids.Partition(i))
 			if r == nil {
 				continue
 			}
 			if err := r.AwaitReplay(ctx); errors.Is(err, hosting.ErrStranded) {
-				stranded = err
+				c.stranded.add(t.ID, err)
 			} else if !hosting.IsDamage(err) { // the next reconciliation closes a damaged replica
 				errs.add(t.ID, err)
 			}
 		}
 	}
-	return stranded
+	problem.Raise(c.Log, problem.FilesLost, "a partition with one replica", c.stranded.example())
 }

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"syscall"
 	"testing"
-	"time"
 
 	"dyno/engine/ids"
 	"dyno/engine/internal/lifecycle"
@@ -71,20 +70,21 @@ func TestCampaignEndsWithACommit(t *testing.T) {
 	}
 }
 
-// A round visits only the changed topics, unless the change may affect other replicas or delete a replica.
-func TestTopicsToVisit(t *testing.T) {
+// A round visits only the changed topics, unless the change may affect the replicas of other topics.
+func TestScopeOfARound(t *testing.T) {
 	n := metatest.Start(t, "", "")
-	n.Life.SetServing(true)
 	a := n.Topic("a", []ids.NodeID{1})
-	c := &Reconciler{Config: &Config{Life: n.Life, Replicas: n.Manager}}
+	c := &Reconciler{}
 	visits := func(change, want string) {
 		t.Helper()
-		topics, full := c.topicsToVisit(n.Meta.Image())
-		got := ""
-		for _, topic := range topics {
+		visit, got := c.nextScope(n.Meta.Image(), change == "recheck"), ""
+		for _, topic := range visit.topics {
 			got += topic.Name
 		}
-		if full {
+		for _, topic := range visit.deleted {
+			got += "-" + topic.Name
+		}
+		if visit.full {
 			got = "all"
 		}
 		if got != want {
@@ -94,26 +94,28 @@ func TestTopicsToVisit(t *testing.T) {
 	visits("start", "all")
 	b := n.Topic("b", []ids.NodeID{1})
 	visits("new topic", "b")
-	c.fullRoundDue = time.Now().Add(time.Hour)
 	elected := metadata.PartitionISR{Topic: a.ID, Term: 1, ISR: []ids.NodeID{1}}
 	n.Change(&metadata.SetISR{Node: 1, Partitions: []metadata.PartitionISR{elected}})
 	visits("new leader", "")
 	n.Change(&metadata.SetTopicConfigs{ID: a.ID, Set: map[string]string{"retention.ms": "1"}})
 	visits("topic config", "a")
-	visits("late notification before a full round", "")
-	c.fullRoundDue = time.Now()
-	visits("full round", "all")
-	visits("no change of the metadata", "all")
+	visits("late notification", "")
+	visits("recheck", "all")
 	n.Change(&metadata.SetBrokerConfigs{Set: map[string]string{"log.retention.ms": "1"}})
 	visits("broker config", "all")
 	n.Change(&metadata.AddPartitions{ID: b.ID, From: 1, Partitions: [][]ids.NodeID{{2}}})
-	visits("new replicas", "all")
+	visits("new partition", "b")
+	n.Change(&metadata.Reassign{Partitions: []metadata.PartitionNodes{{Topic: a.ID, Nodes: []ids.NodeID{2}}}})
+	visits("new replica", "a")
 	n.Change(&metadata.DeleteTopic{ID: b.ID})
-	visits("deleted topic", "all")
-	n.Topic("c", []ids.NodeID{1})
-	c.fullRoundDue = time.Now()
-	visits("new topic when a full round is due", "all")
-	n.Topic("d", []ids.NodeID{1})
-	c.errs = failures{a.ID: {syscall.EIO}}
-	visits("new topic after a failure", "all")
+	visits("deleted topic", "-b")
+}
+
+// A partial round keeps the failures of the topics that it does not visit, so that they are still reported and retried.
+func TestPartialRoundKeepsOtherFailures(t *testing.T) {
+	old := failures{{1}: {syscall.EIO}, {2}: {syscall.EIO}, {3}: {syscall.EIO}}
+	visit := scope{topics: []*metadata.Topic{{ID: ids.TopicID{1}}}, deleted: []*metadata.Topic{{ID: ids.TopicID{2}}}}
+	if kept := visit.unvisited(old); len(kept) != 1 || kept[ids.TopicID{3}] == nil || len(old) != 3 {
+		t.Errorf("the round keeps %v of %v", kept, old)
+	}
 }
