@@ -15,22 +15,33 @@ import (
 // loanInterval is how often a node with a memory limit measures the state of its clients.
 const loanInterval = 250 * time.Millisecond
 
+// storeRounds is how many intervals pass between two measurements of the partitions' files, which visit each file.
+const storeRounds = 240
+
 // startMemoryLoans starts the goroutine that moves memory between the topics, the other state and the borrowers.
 func (n *Node) startMemoryLoans() {
 	if n.cfg.Limits.MemoryBytes == math.MaxInt64 {
 		return
 	}
-	logged := false
+	var storeBytes int64
+	logged, round := false, 0
 	adjust := func(context.Context) {
+		if round%storeRounds == 0 {
+			storeBytes = n.storeUsage().HeapBytes
+		}
+		round++
 		state := n.measureState()
-		n.lastStateBytes.Store(state.Bytes())
+		state.StoreBytes = storeBytes
+		n.storage.Indexes.SetBudget(n.memory.IndexCacheBytes(state))
+		indexes := n.storage.Indexes.Stats().Bytes
+		n.lastStateBytes.Store(state.Bytes() + indexes)
 		n.replicasMax.Store(int64(n.memory.ReplicasMax(state)))
 		clients := n.memory.ClientPercent(state)
 		n.replicas.ScaleProducers(clients)
 		for _, b := range n.groups.Budgets() {
 			b.Scale(clients)
 		}
-		tail := n.memory.TailPercent(state.Bytes())
+		tail := n.memory.TailPercent(state.Bytes() + indexes)
 		n.raft.ScaleTail(tail)
 		if tail < 100 && !logged {
 			logged = true

@@ -9,6 +9,9 @@ import (
 	"dyno/engine/internal/memory"
 	"dyno/engine/internal/metastore"
 	"dyno/engine/internal/usage"
+	"dyno/engine/metadata"
+	"dyno/engine/partition"
+	"dyno/engine/store"
 	"dyno/wal"
 )
 
@@ -18,10 +21,13 @@ import (
 // nodeBytes is the heap of a node without topics and clients, and peerBytes is the heap for each other node.
 const nodeBytes, peerBytes = 540 << 10, 150 << 10
 
+// requestIDBytes is the heap with which the metadata recognizes the retry of one recent request.
+const requestIDBytes = 53
+
 // usage returns who owns the node's heap and disk. The node must have started.
 func (n *Node) usage() *usage.Report {
-	log := n.log.Usage()
-	r := &usage.Report{Heap: n.heapOwners(log), Disk: n.diskOwners(log)}
+	log, files := n.log.Usage(), n.storeUsage()
+	r := &usage.Report{Heap: n.heapOwners(log, files), Disk: n.diskOwners(log, files)}
 	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
 	metrics.Read(live)
 	r.LiveHeapBytes = int64(live[0].Value.Uint64())
@@ -31,16 +37,20 @@ func (n *Node) usage() *usage.Report {
 	return r
 }
 
-func (n *Node) heapOwners(log wal.Usage) (l usage.Ledger) {
-	b, front := &n.memory, n.front.Snapshot()
+func (n *Node) heapOwners(log wal.Usage, files store.Usage) (l usage.Ledger) {
+	b, front, indexes := &n.memory, n.front.Snapshot(), n.storage.Indexes.Stats()
+	requests := min(int64(n.meta.Applied()), metadata.RememberedMax)
 	l.Add("node", nodeBytes+peerBytes*int64(len(n.meta.OtherNodes())), 0)
 	l.Add("replicas", int64(n.replicas.Len())*memory.ReplicaBytes, n.replicasMax.Load()*memory.ReplicaBytes)
-	l.Add("metadata", n.meta.Image().Bytes()*memory.MetadataFactor, b.Metadata*memory.MetadataFactor)
+	l.Add("metadata", n.meta.Image().Bytes()*memory.MetadataFactor+requests*requestIDBytes,
+		b.Metadata*memory.MetadataFactor)
 	l.Add("producers", n.replicas.ProducerStats().Bytes(), b.Producers)
 	for _, state := range n.groups.Budgets() {
 		l.Add(state.Name, state.Used(), state.Bytes)
 	}
-	l.Add("wal_index", n.walIndexBytes(), b.WALIndexBytes(n.lastStateBytes.Load()))
+	l.Add("wal_index", n.walIndexBytes(), n.walIndexBudget())
+	l.Add("file_lists", files.HeapBytes, 0)
+	l.Add("index_cache", indexes.Bytes, indexes.BudgetBytes)
 	l.Add("entry_cache", n.raft.CachedBytes(), b.TailMax)
 	l.Add("connections", front.ConnectionBytes, 0)
 	l.Add("requests", front.BytesInFlight, b.Requests)
@@ -49,7 +59,21 @@ func (n *Node) heapOwners(log wal.Usage) (l usage.Ledger) {
 	l.Add("wal_writes", log.FrameBytes, 0)
 	l.Add("segment_copy", log.ImageBytes, 0)
 	l.Add("compaction_keys", n.cleaner.KeyBytes(), b.Keys)
+	pieces, piecesMax := partition.PieceCacheBytes()
+	l.Add("compaction_cache", pieces, piecesMax)
 	return l
+}
+
+// storeUsage adds up the files of all replicas. Its heap includes the list of the shared segments.
+func (n *Node) storeUsage() store.Usage {
+	sum := store.Usage{HeapBytes: n.storage.Shared.HeapBytes()}
+	for _, r := range n.replicas.All() {
+		u := r.Files.Usage()
+		sum.HeapBytes += u.HeapBytes
+		sum.IndexBytes += u.IndexBytes
+		sum.DataBytes += u.DataBytes
+	}
+	return sum
 }
 
 // walIndexBytes returns the heap of the indexes that locate the entries and the batches in the WAL.
@@ -73,11 +97,13 @@ func (n *Node) peerQueueBytes() (bytes int64) {
 	return bytes
 }
 
-func (n *Node) diskOwners(log wal.Usage) (l usage.Ledger) {
+func (n *Node) diskOwners(log wal.Usage, files store.Usage) (l usage.Ledger) {
 	snapshot, _ := n.cfg.FS.Stat(path.Join(n.dir.Home(), datadir.MetadataDir, metastore.SnapshotFile)) // may be missing
 	l.Add("wal", n.log.Size()+log.CatalogBytes, n.cfg.WAL.BudgetBytes)
 	l.Add("wal_spares", log.SpareBytes, 0)
 	l.Add("shared_segments", n.storage.Shared.Stats().SpaceBytes, 0)
+	l.Add("partition_data", files.DataBytes, 0)
+	l.Add("partition_indexes", files.IndexBytes, 0)
 	l.Add("metadata", snapshot, 0)
 	l.Add("reserve", n.reserve.Held(), n.reserve.Bytes)
 	l.Add("abandoned_wals", n.dir.OldBytes(), 0)

@@ -145,6 +145,18 @@ var usageShapes = []struct {
 		c.topic("t", 4, 1)
 		putMany(c, "t", 4, 400, 20_000, noProducer)
 	}},
+	{"offloaded partitions", 1, func(c *testCluster) {
+		c.topic("t", 200, 1)
+		putMany(c, "t", 200, 8000, 1000, func(i int) int64 { return int64(i) })
+		conn := dialBare(c.t, c.bootstrap()[0])
+		for p := range int32(200) {
+			conn.ask(11, fetchRequest("t", [16]byte{}, p, 0))
+		}
+	}},
+	{"copied records", 1, func(c *testCluster) {
+		c.topic("t", 20, 1, "segment.bytes", "1048576")
+		putMany(c, "t", 20, 40, 200_000, noProducer)
+	}},
 	{"producers", 1, func(c *testCluster) {
 		c.topic("t", 4, 1)
 		putMany(c, "t", 4, 6000, 10, func(i int) int64 { return int64(i) })
@@ -187,6 +199,9 @@ func TestOwnersAddUp(t *testing.T) {
 				c := newTestCluster(t, shape.nodes, func(c *Config) {
 					c.WAL = WALConfig{SegmentBytes: 256 << 10, BudgetBytes: 2 << 20, TailBytes: 2 << 20}
 					c.Limits.MemoryBytes = 256 << 20
+					if shape.name == "copied records" {
+						copying(c)
+					}
 					if shape.nodes == 1 {
 						c.Peers = nil
 					}
@@ -204,7 +219,7 @@ func checkOwners(t *testing.T, c *testCluster) {
 	var owned int64
 	for i, n := range c.nodes {
 		u := n.Status().Usage
-		owned += u.Heap.Sum()
+		owned += u.Heap.Sum() - u.Heap.Of("compaction_cache").Bytes // that cache belongs to the process
 		if files := spaceOfFiles(t, c.mem[i]); !isNear(u.Disk.Sum(), files, 2) {
 			t.Errorf("the files of node %d take %d bytes, and their owners %d: %v", i+1, files, u.Disk.Sum(), u.Disk)
 		}

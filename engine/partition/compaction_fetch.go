@@ -80,6 +80,13 @@ type cachedPiece struct {
 	body  []byte
 }
 
+// PieceCacheBytes returns the size and the budget of the process's cache for partly fetched compacted records.
+func PieceCacheBytes() (bytes, budgetBytes int64) {
+	splitPieces.mu.Lock()
+	defer splitPieces.mu.Unlock()
+	return int64(splitPieces.bytes), cachedPieceBytesMax
+}
+
 // take removes a body from the cache and returns it. It returns nil if the body is not cached.
 func (c *pieceCache) take(g *generation, index ids.LogIndex) []byte {
 	c.mu.Lock()

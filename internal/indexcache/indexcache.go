@@ -27,6 +27,21 @@ type Stats struct {
 // New returns an empty cache. The cache keeps its newest value even if that value exceeds the budget.
 func New(budgetBytes int64) *Cache { return &Cache{stats: Stats{BudgetBytes: budgetBytes}} }
 
+// SetBudget changes the budget, and evicts the values that exceed it.
+func (c *Cache) SetBudget(bytes int64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.stats.BudgetBytes = bytes
+	c.evict()
+}
+
+func (c *Cache) evict() {
+	for c.stats.Bytes > c.stats.BudgetBytes && c.order.Len() > 1 {
+		c.order.Back().Value.(slot).empty(c)
+		c.stats.Evictions++
+	}
+}
+
 // Stats returns the size and the counters.
 func (c *Cache) Stats() Stats {
 	c.mu.Lock()
@@ -66,10 +81,7 @@ func (s *Slot[T]) Put(c *Cache, value T, bytes int64) {
 	s.value, s.bytes = value, bytes+slotBytes
 	s.element = c.order.PushFront(s)
 	c.stats.Bytes += s.bytes
-	for c.stats.Bytes > c.stats.BudgetBytes && c.order.Len() > 1 {
-		c.order.Back().Value.(slot).empty(c)
-		c.stats.Evictions++
-	}
+	c.evict()
 }
 
 // Clear empties the slot. Its owner calls Clear when the index is deleted or replaced.

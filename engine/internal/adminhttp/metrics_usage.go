@@ -12,6 +12,9 @@ func (c *collector) collectUsage(ch chan<- prometheus.Metric) {
 				"owner", item.Owner)
 		}
 	}
+	indexes := c.Storage.Indexes.Stats()
+	count(ch, "dyno_index_cache_hits_total", "Parts of indexes that were found in the cache.", indexes.Hits)
+	count(ch, "dyno_index_cache_misses_total", "Parts of indexes that were read from the disk.", indexes.Misses)
 	for _, item := range u.Disk {
 		gauge(ch, "dyno_disk_owned_bytes", "Disk space that each part of the node holds.", item.Bytes,
 			"owner", item.Owner)

@@ -61,7 +61,7 @@ type Budgets struct {
 	Sort          int64 // for each of sortsMax sorts; see SortBytes
 	Keys          int64 // the keys of log compaction
 	WALIndex      int64 // the indexes of the entries in the WAL; see WALIndexBytes
-	Indexes       int64 // the cache for the indexes on the disk; see package indexcache
+	Indexes       int64 // the usual size of the cache for the indexes on the disk; see IndexCacheBytes
 
 	// Limits within the budgets above.
 	Request, ConnectionRequests, Acks0Requests, Fetch, PeerQueue int64

@@ -15,6 +15,9 @@ func TestReplicasOfAContainer(t *testing.T) {
 	if percent := b.ClientPercent(State{Replicas: 2000, MetadataBytes: 1 << 20}); percent != 100 {
 		t.Errorf("2,000 replicas leave %d %% to the clients", percent)
 	}
+	if cache := b.IndexCacheBytes(State{Replicas: 10_000}); cache < 10_000*replicaIndexBytes {
+		t.Errorf("10,000 replicas have a cache of %d bytes for their indexes", cache)
+	}
 	if b = Divide(Node{Limit: math.MaxInt64}); b.ReplicasMax(State{ClientBytes: 1 << 40}) != 0 {
 		t.Error("a node without a memory limit limits its replicas")
 	}
