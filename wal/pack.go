@@ -307,8 +307,9 @@ func (c *copier) readPiece(buf []byte, moves packTable) (packTable, error) {
 		}
 		to = max(to, m.end())
 	}
-	if to = min(to, limit); c.scratch == nil {
-		c.scratch = vfs.Aligned(spanBytesMax)
+	to = min(to, limit)
+	if needed := int(pageCeil(to) - from); len(c.scratch) < needed { // a small copy needs only a small buffer
+		c.scratch = vfs.Aligned(max(needed, min(2*len(c.scratch), spanBytesMax)))
 	}
 	if n, err := c.from.file.ReadDirect(c.scratch[:pageCeil(to)-from], from); int64(n) < to-from {
 		return nil, c.from.shortRead(from+int64(n), err)
