@@ -106,6 +106,11 @@ func (c *pieceCache) put(g *generation, index ids.LogIndex, body []byte) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	for i := len(c.list) - 1; i >= 0; i-- {
+		if c.list[i].of.Value() == nil { // the consumer has left, and nobody can ask for the body any more
+			c.remove(i)
+		}
+	}
 	for len(c.list) == cachedPiecesMax || c.bytes+len(body) > cachedPieceBytesMax {
 		c.remove(0)
 	}

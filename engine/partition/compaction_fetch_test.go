@@ -3,6 +3,7 @@ package partition
 import (
 	"fmt"
 	"math/rand/v2"
+	"runtime"
 	"slices"
 	"testing"
 
@@ -128,5 +129,17 @@ func TestPieceCacheIsBounded(t *testing.T) {
 		if c.take(&generation{}, 999) != nil || c.take(g, 0) != nil || (c.take(g, 999) != nil) != (want > 0) {
 			t.Errorf("pieces of %d bytes: the cache must return only the newest pieces of the generation", size)
 		}
+	}
+}
+
+func TestPieceCacheDropsDeadGenerations(t *testing.T) {
+	var c pieceCache
+	live := &generation{}
+	c.put(live, 1, make([]byte, 10))
+	c.put(&generation{}, 2, make([]byte, 100))
+	runtime.GC()
+	c.put(live, 3, make([]byte, 1))
+	if c.bytes != 11 || c.take(live, 1) == nil {
+		t.Errorf("the cache holds %d bytes, want the 11 bytes of the live generation", c.bytes)
 	}
 }
