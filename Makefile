@@ -8,7 +8,7 @@ PROCS    ?= 2
 FUZZTIME ?= 60s
 CUTS     ?= 200
 KILLS    ?= 50
-SEEDS    ?= 1000
+SEEDS    ?= $(if $(filter age,$@),200,1000)
 PREFIX   ?= /usr/local
 DESTDIR  ?=
 # Packages that have tests of ten seconds or more.
@@ -189,6 +189,11 @@ sim: ## simulate clusters under faults with SEEDS (1000) seeds, or with one seed
 	$(if $(SEED),DYNO_SIM_SEED=$(SEED) DYNO_SIM_TRACE=300,DYNO_SIM_SEEDS=$(SEEDS)) $(GO) test -vet=off -count 1 -timeout 12h -v -run 'TestSim$$' ./engine/enginetest/ >.cache/sim-raft.txt 2>&1 & \
 	$(if $(SEED),DYNO_SIM_SEED=$(SEED),DYNO_SIM_SEEDS=$(SEEDS)) DYNO_SIM_PROGRESS=$(PROGRESS) DYNO_SIM_DIR="$(CURDIR)/bin" $(GO) test -vet=off -count 1 -timeout 12h -v -tags "seeded $(SIMTAGS)" $(OVERLAY) -run '$(if $(SEED),TestSim$$,TestSim$$|TestSameTrace)' $(SIMULATED); \
 	status=$$?; wait $$! || status=1; $(if $(SEED),cat,grep -v -e '^=== RUN' -e ' --- PASS' -e ' steps. faults ') .cache/sim-raft.txt; exit $$status
+
+.PHONY: age
+age: ## check that the resources of nodes level off as they age, with SEEDS (200) seeds; SEED=n prints the figures of one
+	$(SEEDED)
+	$(if $(SEED),DYNO_SIM_SEED=$(SEED),DYNO_SIM_SEEDS=$(SEEDS)) DYNO_SIM_DIR="$(CURDIR)/bin" $(GO) test -vet=off -count 1 -timeout 12h -v -tags "seeded $(SIMTAGS)" $(OVERLAY) -run 'TestAge$$' $(SIMULATED)
 
 ##@ Checks that run each night
 

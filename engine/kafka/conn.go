@@ -13,6 +13,7 @@ import (
 	"dyno/engine/internal/socket"
 	"dyno/engine/partition"
 	"dyno/internal/access"
+	"dyno/internal/mutant"
 	"dyno/internal/stages"
 	"dyno/internal/tlsconn"
 )
@@ -114,6 +115,9 @@ func newConn(s *Server, nc net.Conn, e *Endpoint) *conn {
 	c.rd.room = make(chan struct{}, 1)
 	c.wr.alarm = time.NewTimer(time.Hour)
 	c.wr.alarm.Stop()
+	if mutant.KeepGoroutine.On() {
+		go func() { <-s.ctx.Done() }()
+	}
 	return c
 }
 

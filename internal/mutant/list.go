@@ -20,6 +20,7 @@ const (
 	iosched     part = "iosched"
 	health      part = "health"
 	leadership  part = "leadership"
+	datadir     part = "datadir"
 )
 
 // bug declares a mutant without a size.
@@ -208,6 +209,15 @@ var (
 	LaterRule    = access.bug("later-rule")    // a certificate also gets the name from a later principal rule
 	SilentChange = access.bug("silent-change") // changes of users, ACLs and quotas are not logged
 	NoThrottle   = access.bug("no-throttle")   // bytes do not count against a quota
+)
+
+// These mutants make a node's resources follow its history. The check of age must detect them.
+var (
+	KeepEnded     = txn.bug("keep-ended")       // an ended transaction stays in the list of open transactions
+	KeepGoroutine = kafka.bug("keep-goroutine") // each connection leaves a goroutine behind
+	KeepOpen      = datadir.bug("keep-open")    // WriteFile does not close its file
+	KeepFiles     = hosting.bug("keep-files")   // the files of a deleted replica stay
+	NoBudget = reclaim.bug("no-budget") // the offloader ignores the WAL's budget
 )
 
 // These mutants only waste time or resources. The performance gate must detect them.

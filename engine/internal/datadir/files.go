@@ -1,11 +1,13 @@
 package datadir
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
 	"path"
 
+	"dyno/internal/mutant"
 	"dyno/wal/vfs"
 )
 
@@ -65,8 +67,8 @@ func WriteFile(disk vfs.FS, dir, name string, parts ...[]byte) error {
 	if err == nil {
 		err = f.Datasync()
 	}
-	if cerr := f.Close(); err == nil {
-		err = cerr
+	if !mutant.KeepOpen.On() {
+		err = cmp.Or(err, f.Close())
 	}
 	if err == nil {
 		err = disk.Rename(tmp, path.Join(dir, name))

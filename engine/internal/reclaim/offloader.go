@@ -13,6 +13,7 @@ import (
 	"dyno/engine/replica"
 	"dyno/engine/store"
 	"dyno/internal/diskreserve"
+	"dyno/internal/mutant"
 	"dyno/wal"
 )
 
@@ -127,6 +128,9 @@ const (
 
 // NewOffloader returns an Offloader and sets the WAL's size limit to cfg.BudgetBytes.
 func NewOffloader(cfg Config) *Offloader {
+	if mutant.NoBudget.On() {
+		cfg.BudgetBytes = 1 << 40
+	}
 	cfg.WAL.SetLimit(cfg.BudgetBytes)
 	cfg.StagedMax = cmp.Or(cfg.StagedMax, 64)
 	if cfg.MayShare == nil {

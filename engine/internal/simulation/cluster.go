@@ -34,6 +34,7 @@ type cluster struct {
 	// diskLimits, if set, gives each process a limited disk with an empty page cache.
 	diskLimits *simdisk.Limits
 	configure  func(*engine.Config) // if set, changes the config of each start
+	meter      *diskMeter           // if set, counts the disk operations of all nodes
 }
 
 // node is a simulated machine. It runs at most one dyno process at a time.
@@ -118,10 +119,11 @@ func (n *node) start() {
 	}
 	l := &process{host: n.c.net.host(n.id), ready: make(chan struct{})}
 	n.proc = l
+	disk := n.c.meter.wrap(n.disk)
 	cfg := engine.Config{
 		DataDir: dataDir, KafkaAddr: addr(n.id, 9092), RaftAddr: addr(n.id, 9192), AdminAddr: addr(n.id, 9292),
 		Rack: fmt.Sprintf("%c/%d", 'a'+n.id%2, n.id), Timeouts: n.c.timeouts, // two sites
-		FS: vfs.Slow(n.disk, syncTime), Network: l.host, Log: slog.New(n.c.trace.handler()),
+		FS: vfs.Slow(disk, syncTime), Network: l.host, Log: slog.New(n.c.trace.handler()),
 		Now:      func() time.Time { return n.c.clocks.of(n.id) },
 		BootTime: func() time.Duration { return time.Since(n.c.created) },
 		// Segments fill up within seconds, so that entries are offloaded to partition files.
@@ -135,7 +137,7 @@ func (n *node) start() {
 	}
 	if limits := n.c.diskLimits; limits != nil {
 		l.disk = simdisk.New(*limits)
-		cfg.FS = vfs.Limited(n.disk, l.disk)
+		cfg.FS = vfs.Limited(disk, l.disk)
 	}
 	if n.c.configure != nil {
 		n.c.configure(&cfg)

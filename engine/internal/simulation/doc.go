@@ -38,11 +38,25 @@
 // property, and fails if a check never ran. Each mutant in mutants_test.go has a fixed scenario, in which the check of
 // one named property must detect the mutant.
 //
+// # Age
+//
+// Age is a second kind of run. One node or three run a workload of package aging, with sizes that are scaled down so
+// that thousands of WAL segments and retention periods pass. Replicas move, and nodes stop or lose power. After each
+// epoch of about a minute, the run measures the heap, the goroutines, the files, the work per record, and the cost of a
+// start from copies of the disks. It measures idle work after the first and the last epoch. Each figure must level off,
+// or rise only as far as the kept records justify. The owners that the nodes report must add up to their heap and their
+// files, and no acknowledged record may be lost. age_bounds.go has the bounds.
+//
+// All figures are counts, and none is a time. The patched runtime records the call stack of each allocation, so the
+// heap omits the simulated disks and the clients, and a violation names the code whose allocations have grown. Work
+// that allocates nothing and touches neither the disk nor the network is not counted.
+//
 // # Running it
 //
 //	make sim        # 1,000 seeds on all cores; lists the seeds that failed, and writes their traces to bin
 //	make sim SEED=7 # one seed; writes the trace to bin/sim-7.txt
 //	make sim PROGRESS=1 # only the lasting faults, which takes a quarter of the time
+//	make age        # 200 seeds of Age; with SEED=7, one seed and the series of all its figures
 //	make mutants    # includes the scenarios
 //
 // Read next: properties.go, sim.go, clients.go, faults.go, damage.go, verify.go, replicaloss.go, recovery.go,

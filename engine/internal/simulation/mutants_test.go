@@ -55,6 +55,12 @@ var progressMutants = map[string]struct {
 
 func init() {
 	runScenario = func(j job) *Result {
+		if j.Age != nil {
+			if err := mutant.Set(j.Scenario); err != nil {
+				return &Result{Violations: []string{err.Error()}}
+			}
+			return Age(*j.Age)
+		}
 		if m, ok := progressMutants[j.Scenario]; ok {
 			return simulate(j.Config, func(r *run) error {
 				if j.Mutated {

@@ -37,6 +37,7 @@ type Result struct {
 	Hash       uint32           // hash of all events, log lines and network traffic
 	Violations []string
 	Trace      []string // the most recent lines of the trace
+	Series     []string // of the figures that Age has measured
 }
 
 // String returns the hash and the counts on one line.

@@ -112,10 +112,11 @@ func saveTrace(t *testing.T, name string, r *Result) {
 // job describes the run of a child process.
 type job struct {
 	Config
-	Scenario string // the name of a mutant whose scenario replaces the random run
-	Mutated  bool   // whether that mutant is enabled
-	Threads  int    // the number of threads that the process starts before the run
-	NoTrace  bool   // whether a run that passes omits its trace
+	Age      *AgeConfig // if set, this run replaces the random run
+	Scenario string     // the name of a mutant whose scenario replaces the random run
+	Mutated  bool       // whether that mutant is enabled
+	Threads  int        // the number of threads that the process starts before the run
+	NoTrace  bool       // whether a run that passes omits its trace
 }
 
 // runScenario runs a job that has a scenario. It is nil without the build tag mutants.
@@ -167,9 +168,12 @@ func TestOne(t *testing.T) {
 	cryptotest.SetGlobalRandom(t, j.Seed)
 	var r *Result
 	synctest.Test(t, func(*testing.T) {
-		if j.Scenario != "" {
+		switch {
+		case j.Scenario != "":
 			r = runScenario(j)
-		} else {
+		case j.Age != nil:
+			r = Age(*j.Age)
+		default:
 			r = Simulate(j.Config)
 		}
 		if len(r.Violations) > 0 {

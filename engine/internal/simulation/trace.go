@@ -16,6 +16,7 @@ import (
 type trace struct {
 	onViolation func(string) // may be nil
 	deliveries  atomic.Int64 // the network's deliveries since the last garbage collection
+	delivered   atomic.Int64 // the bytes of all deliveries
 
 	mu         sync.Mutex // guards the fields below
 	hash       hash.Hash32
@@ -57,6 +58,7 @@ func (t *trace) note(format string, args ...any) {
 // sent adds data delivered between two hosts to the run's hash. If t.messages is set, it also adds a trace line.
 func (t *trace) sent(from, to int, data []byte) {
 	t.deliveries.Add(1)
+	t.delivered.Add(int64(len(data)))
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.hash.Write([]byte{byte(from), byte(to)})

@@ -216,7 +216,7 @@ func (s *Shard) save(id string, next State) {
 		panic("BUG: encode the state of a transaction: " + err.Error())
 	}
 	e.State, e.saved = next, s.append(id, value)
-	if delete(s.open, id); e.Open() {
+	if delete(s.open, id); e.Open() || mutant.KeepEnded.On() {
 		s.open[id] = e
 	}
 }

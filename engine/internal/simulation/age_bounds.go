@@ -1,0 +1,229 @@
+package simulation
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"dyno/internal/aging"
+)
+
+// Age checks the property durable, and these properties. In the first nine of them, some figures level off.
+const (
+	heapLevel       property = "heap-level"
+	goroutinesLevel property = "goroutines-level"
+	filesLevel      property = "files-level"
+	openFilesLevel  property = "open-files-level"
+	diskLevel       property = "disk-level"
+	workLevel       property = "work-level"
+	idleLevel       property = "idle-level"
+	restartMemory   property = "restart-memory"
+	restartReads    property = "restart-reads"
+	// A node uses at most its WAL budget, twice the retained bytes, and 2.5 times the live data of compacted topics.
+	diskBound property = "disk-bound"
+	// The owners that the nodes report add up to their heap within 15 %, and to their files within 2 %.
+	heapOwned property = "heap-owned"
+	diskOwned property = "disk-owned"
+)
+
+// allowance says how far a figure may rise. Most figures go up and down with the periodic tasks. A figure has therefore
+// risen only if all its values in the last third of the run exceed all its values in the first half.
+type allowance struct {
+	percent int64
+	slack   int64 // for each node
+	// perSegment applies to each node, for each WAL segment that the growth of the kept records would fill.
+	perSegment int64
+}
+
+// heapPerSegment is the heap that stored data may take: 64 MiB for 1 TiB, in segments of 64 MiB.
+const heapPerSegment = 4 << 10
+
+// A figure is a number that each sample has, or a number for each allocation site.
+type figure struct {
+	property property
+	name     string
+	number   func(*sample) int64
+	sites    func(*sample) sites
+	total    allowance
+	// eachSite, if set, also applies to each site. It reveals a small leak beside large buffers.
+	eachSite *allowance
+}
+
+var (
+	siteObjects = &allowance{percent: 25, slack: 24, perSegment: 4}
+	busyWork    = allowance{percent: 15}
+)
+
+func (r *ageRun) figures() []figure {
+	// The buffers and the indexes for a segment come and go.
+	heapSlack := max(256<<10, r.scale.segmentBytes/2)
+	siteBytes := &allowance{25, heapSlack / 2, heapPerSegment}
+	list := []figure{
+		{property: heapLevel, name: "live heap", sites: func(s *sample) sites { return s.heap },
+			total: allowance{5, heapSlack, heapPerSegment}, eachSite: siteBytes},
+		{property: heapLevel, name: "live objects", sites: func(s *sample) sites { return s.objects },
+			total: allowance{10, 200, 16}, eachSite: siteObjects},
+		{property: goroutinesLevel, name: "goroutines", number: func(s *sample) int64 { return s.goroutines },
+			total: allowance{slack: 4}},
+		{property: filesLevel, name: "files", number: func(s *sample) int64 { return s.files },
+			total: allowance{10, 8, 4}},
+		{property: openFilesLevel, name: "open files", number: func(s *sample) int64 { return s.openFiles },
+			total: allowance{10, 8, 4}},
+		{property: diskLevel, name: "disk bytes", number: func(s *sample) int64 { return s.diskBytes },
+			total: allowance{10, r.scale.segmentBytes, 2 * r.scale.segmentBytes}},
+	}
+	// The two rests differ in age by a factor of about ten.
+	idle := workFigures(idleLevel, "while idle", func(s *sample) *work { return &s.idle },
+		allowance{percent: 50, slack: 100}, allowance{percent: 50, slack: 16 << 10})
+	return slices.Concat(list, idle,
+		workFigures(workLevel, "per 1,000 records", func(s *sample) *work { return &s.busy }, busyWork, busyWork),
+		r.restartFigures("after a power cut", func(s *sample) *restart { return &s.afterCut }),
+		r.restartFigures("after a stop", func(s *sample) *restart { return &s.afterStop }))
+}
+
+func workFigures(p property, when string, of func(*sample) *work, calls, bytes allowance) []figure {
+	return []figure{
+		{property: p, name: "allocations " + when, total: calls,
+			sites: func(s *sample) sites { return of(s).allocations }},
+		{property: p, name: "allocated bytes " + when, total: bytes,
+			sites: func(s *sample) sites { return of(s).allocatedBytes }},
+		{property: p, name: "disk calls " + when, total: calls,
+			number: func(s *sample) int64 { return of(s).diskCalls }},
+		{property: p, name: "bytes read or written " + when, total: bytes,
+			number: func(s *sample) int64 { return of(s).diskBytes }},
+		{property: p, name: "network bytes " + when, total: bytes,
+			number: func(s *sample) int64 { return of(s).networkBytes }},
+	}
+}
+
+// restartFigures allows for two segments, because the size of the WAL varies by that much.
+func (r *ageRun) restartFigures(when string, of func(*sample) *restart) []figure {
+	bytes := allowance{15, 2 * r.scale.segmentBytes, heapPerSegment}
+	return []figure{
+		{property: restartMemory, name: "heap " + when, total: bytes,
+			sites: func(s *sample) sites { return of(s).heap }},
+		{property: restartMemory, name: "objects " + when, total: allowance{10, 200, 16}, eachSite: siteObjects,
+			sites: func(s *sample) sites { return of(s).objects }},
+		{property: restartMemory, name: "bytes allocated " + when, total: bytes,
+			sites: func(s *sample) sites { return of(s).allocatedBytes }},
+		{property: restartReads, name: "bytes read " + when, total: bytes,
+			number: func(s *sample) int64 { return of(s).readBytes }},
+	}
+}
+
+func (f *figure) value(s *sample) int64 {
+	if f.sites != nil {
+		return f.sites(s).sum()
+	}
+	return f.number(s)
+}
+
+// samplesOf returns the samples that have a figure. It omits the first epoch, in which nothing expires.
+func (r *ageRun) samplesOf(f figure) []sample {
+	if f.property == idleLevel {
+		return r.rests
+	}
+	return r.samples[1:]
+}
+
+func seriesOf(samples []sample, value func(*sample) int64) (series []int64) {
+	for i := range samples {
+		series = append(series, value(&samples[i]))
+	}
+	return series
+}
+
+// series lists the values of all figures.
+func (r *ageRun) series() (lines []string) {
+	if len(r.samples) == 0 {
+		return nil
+	}
+	lines = append(lines, fmt.Sprintf("%+v", r.load.Counts()), r.fullest.String(),
+		fmt.Sprint("retained bytes: ", seriesOf(r.samples[1:], func(s *sample) int64 { return s.stored.Bytes })))
+	for _, f := range r.figures() {
+		lines = append(lines, fmt.Sprint(f.name, ": ", seriesOf(r.samplesOf(f), f.value)))
+	}
+	return lines
+}
+
+func (r *ageRun) checkBounds() {
+	for _, f := range r.figures() {
+		r.t.fail(r.t.check(f.property, r.checkFigure(f)))
+	}
+	// A file takes whole pages, and has a header. That is a large part of the smallest segments.
+	if r.scale.segmentBytes < 1<<20 {
+		return
+	}
+	var err error
+	if r.fullest.used > r.fullest.bound {
+		err = errors.New(r.fullest.String())
+	}
+	r.t.fail(r.t.check(diskBound, err))
+}
+
+// checkFigure returns an error with the series of each part of a figure that has risen too far.
+func (r *ageRun) checkFigure(f figure) error {
+	var found []string
+	samples := r.samplesOf(f)
+	first, last := &samples[0], &samples[len(samples)-1]
+	if rise := r.describeRise(samples, f.value, f.total); rise != "" {
+		if f.sites != nil {
+			rise += f.sites(last).grownSince(f.sites(first))
+		}
+		found = append(found, f.name+" "+rise)
+	}
+	if f.eachSite != nil {
+		for _, site := range slices.Sorted(maps.Keys(f.sites(last))) {
+			rise := r.describeRise(samples, func(s *sample) int64 { return f.sites(s)[site] }, *f.eachSite)
+			// Each of the 256 shards of a hash table of package multiraft keeps a table after its first use.
+			if rise != "" && !strings.Contains(site, "(hashtable.go:") {
+				found = append(found, fmt.Sprintf("%s of %s %s", f.name, site, rise))
+			}
+		}
+	}
+	if found == nil {
+		return nil
+	}
+	return errors.New(strings.Join(found, "\n  "))
+}
+
+// describeRise returns "" if a series stays within its allowance.
+func (r *ageRun) describeRise(samples []sample, value func(*sample) int64, a allowance) string {
+	series := seriesOf(samples, value)
+	earlyEnd, lateStart := len(series)/2, len(series)-(len(series)+2)/3
+	early, late := max(0, slices.Max(series[:earlyEnd])), slices.Min(series[lateStart:])
+	keptBytes := samples[lateStart].stored.KeptBytes - samples[earlyEnd-1].stored.KeptBytes
+	limit := early*(100+a.percent)/100 + int64(r.cfg.Nodes)*(a.slack+a.perSegment*keptBytes/r.scale.segmentBytes)
+	if late <= limit {
+		return ""
+	}
+	return fmt.Sprintf("rose from %d to %d, want at most %d; the series is %v", early, late, limit, series)
+}
+
+// diskUse compares the use of a disk with its bound.
+type diskUse struct {
+	round, node int
+	used, bound int64
+	stored      aging.Stored
+}
+
+func (u diskUse) String() string {
+	return fmt.Sprintf("in round %d, node %d used %d bytes of its disk, and the bound was %d for %+v", u.round, u.node,
+		u.used, u.bound, u.stored)
+}
+
+// watchDisks updates the field fullest, from the second epoch on.
+func (r *ageRun) watchDisks() {
+	if len(r.samples) == 0 {
+		return
+	}
+	stored := r.load.Stored()
+	bound := r.scale.budgetBytes + 2*stored.Bytes + stored.CompactedBytes*5/2
+	for _, n := range r.c.founders {
+		if used := n.usedBytes(); used*r.fullest.bound >= r.fullest.used*bound {
+			r.fullest = diskUse{r.load.Counts().Rounds, n.id, used, bound, stored}
+		}
+	}
+}

@@ -1,0 +1,44 @@
+//go:build seeded && mutants
+
+package simulation
+
+import (
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+
+	"dyno/internal/aging"
+)
+
+// TestMutantsOfAge checks that each property of Age detects a mutant, in a run that keeps it without the mutant.
+func TestMutantsOfAge(t *testing.T) {
+	visiting := AgeConfig{Kind: aging.Visiting, Nodes: 1, Epochs: 6}
+	for cfg, mutants := range map[AgeConfig]map[string][]property{
+		visiting: {
+			"keep-ended":     {heapLevel, idleLevel, workLevel},
+			"keep-goroutine": {goroutinesLevel},
+			"keep-open":      {openFilesLevel},
+			"keep-files":     {filesLevel},
+			"no-budget":      {diskLevel, restartMemory, restartReads},
+		},
+	} {
+		run := func(name, scenario string, properties []property) {
+			t.Run(string(cfg.Kind)+"/"+name, func(t *testing.T) {
+				t.Parallel()
+				r := replay(t, job{Age: &cfg, Scenario: scenario, NoTrace: true})
+				for _, p := range properties {
+					violates := func(line string) bool { return strings.HasPrefix(line, string(p)+": ") }
+					if got := slices.ContainsFunc(r.Violations, violates); r.Checks[p] == 0 || got != (scenario != "") {
+						t.Fatalf("%s was checked %d times, and violated: %t\n%s", p, r.Checks[p], got,
+							strings.Join(slices.Concat(r.Violations, r.Series), "\n"))
+					}
+				}
+			})
+		}
+		for name, properties := range mutants {
+			run(name, name, properties)
+		}
+		run("none", "", slices.Concat(slices.Collect(maps.Values(mutants))...))
+	}
+}

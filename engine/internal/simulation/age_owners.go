@@ -1,0 +1,38 @@
+package simulation
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"dyno/internal/sleep"
+)
+
+// checkOwners compares the owners that resting nodes report with the real files and the real heap. It cuts the power
+// of all nodes, whose heap is the memory that the process then frees.
+func (r *ageRun) checkOwners(ctx context.Context) {
+	var owned int64
+	var owners []string
+	_, running := r.census.live()
+	for _, n := range r.c.founders {
+		usage, used := n.running().Status().Usage, n.usedBytes()
+		owned, owners = owned+usage.Heap.Sum(), append(owners, fmt.Sprint(usage.Heap))
+		r.checkSum(diskOwned, usage.Disk.Sum(), used, 2, fmt.Sprintf("node %d reports %v", n.id, usage.Disk))
+	}
+	for _, n := range r.c.founders {
+		n.cutPower()
+	}
+	r.c.tasks.Wait()
+	sleep.For(ctx, time.Minute) // gossip does not wait for its sleeping goroutines
+	_, stopped := r.census.live()
+	heap := running.minus(stopped)
+	r.checkSum(heapOwned, owned, heap.sum(), 15, fmt.Sprintf("the nodes report %q%s", owners, heap.grownSince(nil)))
+}
+
+func (r *ageRun) checkSum(p property, owned, actual, percent int64, details string) {
+	var err error
+	if max(owned-actual, actual-owned)*100 > actual*percent {
+		err = fmt.Errorf("the owners have %d bytes, want %d within %d %%; %s", owned, actual, percent, details)
+	}
+	r.t.fail(r.t.check(p, err))
+}
