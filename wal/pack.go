@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"iter"
 	"path"
 	"slices"
 
@@ -37,36 +38,51 @@ func (l *Log) Pack(seq uint64, live []Extent) (space int64, err error) {
 // Sort may run beside any other call. It returns context.Canceled and changes nothing if ctx ends, or if another call
 // changes the same segment meanwhile. Idle work does not interrupt another copy of the segment, and gives up instead.
 func (v View) Sort(ctx context.Context, seq uint64, live []Owned, bufferBytes int64) (space int64, err error) {
-	var groups []Owned
-	live = slices.SortedFunc(slices.Values(live), func(a, b Owned) int { return cmp.Compare(a.Owner, b.Owner) })
-	for _, g := range live {
-		if n := len(groups); n == 0 || groups[n-1].Owner != g.Owner {
-			groups = append(groups, Owned{Owner: g.Owner})
-		}
-		last := &groups[len(groups)-1]
-		last.Extents = append(last.Extents, g.Extents...)
+	groups := groupByOwner(live)
+	count := 0
+	for _, g := range groups {
+		count += len(g.Extents)
 	}
 	plan := layout{bufferBytes: pageCeil(max(bufferBytes, spanBytesMax)), format: formatSorted}
-	for _, g := range groups {
-		slices.SortFunc(g.Extents, byPos)
+	plan.extents = make([]Extent, 0, count)
+	for i, g := range groups {
+		from := len(plan.extents)
 		plan.extents = append(plan.extents, g.Extents...)
+		groups[i].Extents = plan.extents[from:]
+		slices.SortFunc(groups[i].Extents, byPos)
 	}
 	plan.head = encodeSortTable(newSegKey(v.log.id, seq), groups)
 	plan.tail = plan.head
 	return v.pack(ctx, seq, plan)
 }
 
+// groupByOwner returns one list for each owner, in ascending order. The lists may share memory with the argument,
+// because a segment can have 500,000 extents.
+func groupByOwner(live []Owned) (groups []Owned) {
+	byOwner := func(a, b Owned) int { return cmp.Compare(a.Owner, b.Owner) }
+	for _, g := range slices.SortedFunc(slices.Values(live), byOwner) {
+		if last := len(groups) - 1; last >= 0 && groups[last].Owner == g.Owner {
+			groups[last].Extents = append(groups[last].Extents, g.Extents...)
+		} else {
+			groups = append(groups, Owned{g.Owner, slices.Clip(g.Extents)})
+		}
+	}
+	return groups
+}
+
 // byPos puts an empty extent first, because a packed file gives it the position of the next extent.
 func byPos(a, b Extent) int { return cmp.Or(cmp.Compare(a.Pos, b.Pos), cmp.Compare(a.Bytes, b.Bytes)) }
 
 func sortedExtents(extents []Extent) []Extent {
-	return slices.SortedFunc(slices.Values(extents), byPos)
+	sorted := append(make([]Extent, 0, len(extents)+1), extents...) // bounds appends one more extent
+	slices.SortFunc(sorted, byPos)
+	return sorted
 }
 
 // layout is the content of a packed file. The head and the tail consist of whole pages.
 type layout struct {
 	head        []byte
-	extents     []Extent
+	extents     []Extent // writePacked changes them
 	tail        []byte
 	bufferBytes int64  // how much of the file is assembled in memory at a time
 	format      uint32 // the version of the directory that allows the file
@@ -128,7 +144,7 @@ func (v View) pack(ctx context.Context, seq uint64, plan layout) (space int64, e
 	if err := v.beginPacking(seq, p, plan.format); err != nil {
 		return 0, fmt.Errorf("wal: cannot pack segment %d: %w", seq, err)
 	}
-	tmp := l.sharedPath(seq, true) + tmpSuffix
+	tmp, bytes := l.sharedPath(seq, true)+tmpSuffix, totalBytes(plan.extents)
 	if err = v.writePacked(ctx, tmp, seq, plan); err == nil {
 		err = l.trimming.LockUnless(ctx)
 	}
@@ -140,7 +156,7 @@ func (v View) pack(ctx context.Context, seq uint64, plan layout) (space int64, e
 	if err != nil {
 		err = fmt.Errorf("wal: cannot pack segment %d: %w", seq, errors.Join(err, l.opts.FS.RemoveAll(tmp)))
 	} else {
-		l.counters.packedBytes.Add(totalBytes(plan.extents))
+		l.counters.packedBytes.Add(bytes)
 	}
 	f, _ := l.shared.get(seq)
 	return l.measure(seq, f), err
@@ -213,7 +229,6 @@ func (v View) writePacked(ctx context.Context, name string, seq uint64, plan lay
 		return err
 	}
 	defer func() { err = errors.Join(err, out.Close()) }()
-	sources = slices.Clone(sources) // gather changes them
 	c := copier{ctx: ctx, View: v, from: r, to: out}
 	data := pageCeil(totalBytes(sources))
 	if err := out.Allocate(0, int64(len(plan.head)+len(plan.tail))+data); err != nil {
@@ -263,28 +278,60 @@ func (c *copier) write(b []byte) error {
 // gather fills buf with the leading sources, which it reads in the order of the old file. It returns the remaining
 // sources, of which the first may be shortened, and the number of bytes in buf.
 func (c *copier) gather(buf []byte, sources []Extent) (rest []Extent, filled int64, err error) {
-	var moves packTable
-	for len(sources) > 0 && filled < int64(len(buf)) {
-		e := &sources[0]
-		n := min(e.Bytes, int64(len(buf))-filled)
-		if n > 0 { // an entry may be empty
-			moves, filled = append(moves, packRow{Extent{e.Pos, n}, filled}), filled+n
-		}
-		if e.Pos, e.Bytes = e.Pos+n, e.Bytes-n; e.Bytes == 0 {
-			sources = sources[1:]
+	whole := 0
+	for whole < len(sources) && filled+sources[whole].Bytes <= int64(len(buf)) {
+		filled += sources[whole].Bytes
+		whole++
+	}
+	taken, rest := sources[:whole], sources[whole:]
+	var part []Extent
+	if room := int64(len(buf)) - filled; len(rest) > 0 && room > 0 {
+		part = []Extent{{rest[0].Pos, room}}
+		rest[0] = Extent{rest[0].Pos + room, rest[0].Bytes - room}
+		filled += room
+	}
+	moves := slices.AppendSeq(make(packTable, 0, whole+1), placed(taken, part))
+	slices.SortFunc(moves, func(a, b packRow) int { return cmp.Compare(a.Pos, b.Pos) })
+	if err := c.perform(buf, moves); err != nil {
+		return nil, 0, err
+	}
+	for m := range placed(taken, part) {
+		if err := c.confirm(buf[m.at:][:m.Bytes], m.Extent); err != nil {
+			return nil, 0, err
 		}
 	}
-	slices.SortFunc(moves, func(a, b packRow) int { return cmp.Compare(a.Pos, b.Pos) })
-	err = c.perform(buf, slices.Clone(moves))
-	for _, m := range moves {
-		if data := buf[m.at:][:m.Bytes]; err == nil && c.intact != nil && !c.intact(data) { // or the extent is split
-			again := make([]byte, m.Bytes)
-			if err = c.perform(again, packTable{{m.Extent, 0}}); err == nil && !slices.Equal(again, data) {
-				err = fmt.Errorf("two reads of %s at byte %d have returned different data", c.from.name, m.Pos)
+	return rest, filled, nil
+}
+
+// placed yields the extents of some lists with their positions in a buffer that holds them back to back. It omits
+// empty extents.
+func placed(lists ...[]Extent) iter.Seq[packRow] {
+	return func(yield func(packRow) bool) {
+		var at int64
+		for _, list := range lists {
+			for _, e := range list {
+				if e.Bytes > 0 && !yield(packRow{e, at}) {
+					return
+				}
+				at += e.Bytes
 			}
 		}
 	}
-	return sources, filled, err
+}
+
+// confirm reads an extent again if its data is not intact, which is also true for a part of an extent. See Checked.
+func (c *copier) confirm(data []byte, e Extent) error {
+	if c.intact == nil || c.intact(data) {
+		return nil
+	}
+	again := make([]byte, e.Bytes)
+	if err := c.perform(again, packTable{{e, 0}}); err != nil {
+		return err
+	}
+	if !slices.Equal(again, data) {
+		return fmt.Errorf("two reads of %s at byte %d have returned different data", c.from.name, e.Pos)
+	}
+	return nil
 }
 
 // perform reads extents of the old file to their places in buf. It changes the moves.
