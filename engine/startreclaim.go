@@ -189,7 +189,7 @@ func (n *Node) newOffloader() {
 
 		Shared:     n.storage.Shared,
 		MayShare:   func() bool { return shares && node.meta.Image().Level() >= metadata.LevelShared },
-		LowOnSpace: lowOnSpace, Sweeper: n.sweeper,
+		LowOnSpace: lowOnSpace, Sweeper: n.sweeper, Scheduler: n.disk,
 		Workers: n.descriptors.Writers, StagedMax: n.descriptors.Staged,
 	})
 	n.storage.Shared.Sorting = &store.Sorting{
@@ -200,7 +200,7 @@ func (n *Node) newOffloader() {
 	n.storage.Shared.Bounds = &store.SharedBounds{
 		MergeBytes:   n.cfg.WAL.SegmentBytes / mergeDivisor,
 		MayMerge:     func() bool { return node.meta.Image().Level() >= metadata.LevelMerged && !lowOnSpace() },
-		DeadBytesMax: n.offloader.DeadBytesMax, Behind: n.disk.SetDeadSpace,
+		DeadBytesMax: n.offloader.DeadBytesMax,
 	}
 }
 

@@ -70,8 +70,7 @@ func (w *flusher) pause() {
 		return
 	}
 	size, disk := l.size(), math.Inf(1) // no lock: only the flusher changes l.segs
-	deadSpace := l.opts.Scheduler.DeadSpace()
-	if size > limit || deadSpace > 0 {
+	if size > limit {
 		disk = l.opts.Scheduler.Limit()
 	}
 	if !math.IsInf(disk, 1) {
@@ -82,11 +81,15 @@ func (w *flusher) pause() {
 		w.over = over
 		l.opts.Scheduler.SetBehind(iosched.Checkpoint, 2*float64(over)/overshootRoom(limit, l.opts.SegmentBytes))
 	}
+	deadSpace := l.opts.Scheduler.DeadSpace()
 	if over == 0 && deadSpace == 0 {
 		w.pauseDue = 0
 		return
 	}
-	more := max(pauseFor(fresh, size, limit, l.opts.SegmentBytes, disk), pauseAt(fresh, deadSpace, disk))
+	more := pauseFor(fresh, size, limit, l.opts.SegmentBytes, disk)
+	if deadSpace > 0 { // a busy disk's limit may have expired, and the pace then still approximates it
+		more = max(more, pauseAt(fresh, deadSpace, l.opts.Scheduler.Pace()))
+	}
 	w.pauseDue = min(w.pauseDue+more, pauseMax)
 	if w.pauseDue < pauseMin {
 		return

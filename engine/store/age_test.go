@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -113,15 +112,15 @@ func (n *sharedNode) age(segments int) {
 	}
 }
 
-func testBounds(behind func(float64)) *SharedBounds {
+func testBounds() *SharedBounds {
 	return &SharedBounds{MergeBytes: testSegmentBytes / 8, MayMerge: func() bool { return true },
-		DeadBytesMax: func() int64 { return 4 * testSegmentBytes }, Behind: behind}
+		DeadBytesMax: func() int64 { return 4 * testSegmentBytes }}
 }
 
 // remainsAreMerged: quiet partitions do not keep a file and memory for each segment that a busy partition has filled.
 func remainsAreMerged(t *testing.T) error {
 	n := newSharedNode(t, 4)
-	n.shared.Bounds = testBounds(func(float64) {})
+	n.shared.Bounds = testBounds()
 	const segments = 2*mergeSegmentsMin + 10
 	n.age(segments)
 	files, usage := len(n.wal.Shared()), n.logs[1].Usage()
@@ -132,23 +131,24 @@ func remainsAreMerged(t *testing.T) error {
 	return n.check(0, 1, 2, 3)
 }
 
-// copiesSlowTheProducers: Collect reports its pressure while it copies, and takes the report back when it is done.
-func copiesSlowTheProducers(t *testing.T) (err error) {
-	synctest.Test(t, func(t *testing.T) {
-		var reports []float64
-		n := newSharedNode(t, 4)
-		n.shared.Bounds = testBounds(func(pressure float64) { reports = append(reports, pressure) })
-		n.setPlan(cannotPunch)
-		n.fill(8, 6000)
-		for p := range 3 {
-			n.expire(p, 1)
-		}
-		n.must(n.collect(false))
-		if len(reports) == 0 || slices.Max(reports) < 1 || reports[len(reports)-1] != 0 {
-			err = fmt.Errorf("the reports are %v", reports)
-		}
-	})
-	return err
+// pressureFollowsDeadSpace: the pressure rises with new and expired segments although Collect has not seen them, and
+// falls when Collect has freed their space.
+func pressureFollowsDeadSpace(t *testing.T) error {
+	n := newSharedNode(t, 4)
+	n.shared.Bounds = testBounds()
+	n.fill(1, 6000)
+	n.must(n.collect(false))
+	n.fill(8, 6000)
+	before := n.shared.Pressure()
+	for p := range 3 {
+		n.expire(p, 1)
+	}
+	expired := n.shared.Pressure()
+	n.must(n.collect(false))
+	if after := n.shared.Pressure(); before != 0 || expired != 1 || after != 0 {
+		return fmt.Errorf("the pressure is %v, then %v after retention, and %v after Collect", before, expired, after)
+	}
+	return nil
 }
 
 // ageGuarantees are scenarios, each with the mutant that must make it fail.
@@ -160,7 +160,7 @@ var ageGuarantees = map[string]struct {
 	"old checkpoints": {oldCheckpointsAreFreed, "keep-checkpoints"},
 	"expired part":    {expiredPartIsFreed, "keep-expired"},
 	"remains":         {remainsAreMerged, "never-merge"},
-	"back-pressure":   {copiesSlowTheProducers, "no-back-pressure"},
+	"back-pressure":   {pressureFollowsDeadSpace, "no-back-pressure"},
 }
 
 func TestAgeGuarantees(t *testing.T) {

@@ -97,18 +97,23 @@ func (s *Shared) Collect(thorough bool) (more bool, err error) {
 	}
 	err = cmp.Or(err, c.trim(), c.mergeRemains(), c.freeReusable(), c.reportMissing())
 	s.sweeping = c.thorough && c.backlog
-	c.endBacklog()
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	t := &s.table
-	s.stats = SharedStats{
-		Segments: int64(len(t.states)), SpaceBytes: t.spaceBytes, LiveBytes: t.liveBytes, HeldBytes: t.heldBytes,
-		Discarded: s.stats.Discarded + c.discarded, Punched: s.stats.Punched + c.punched,
-		Packed: s.stats.Packed + c.packed,
-	}
+	c.publishStats()
 	more = c.backlog || c.merging
-	s.changes.run = s.changes.run || more || c.again
+	s.update(func() { s.changes.run = s.changes.run || more || c.again })
 	return more, err
+}
+
+// publishStats makes Shared.Stats describe the table.
+func (c *collection) publishStats() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	t := &c.table
+	c.stats = SharedStats{
+		Segments: int64(len(t.states)), SpaceBytes: t.spaceBytes, LiveBytes: t.liveBytes, HeldBytes: t.heldBytes,
+		Discarded: c.before.Discarded + c.discarded, Punched: c.before.Punched + c.punched,
+		Packed: c.before.Packed + c.packed,
+	}
+	c.statsNext = t.next
 }
 
 // collection holds the working state of one call of Collect.
@@ -118,7 +123,8 @@ type collection struct {
 	thorough   bool
 	everything bool // the table must be built again
 	began      time.Time
-	pressure   float64 // see measurePressure
+	pressure   float64     // see Shared.Pressure
+	before     SharedStats // at the start of the call
 
 	discarded, punched, packed int64
 	missing                    []uint64 // segments that were found to be missing for the first time
@@ -129,7 +135,8 @@ type collection struct {
 }
 
 func (s *Shared) beginCollection(changed changes, thorough bool) *collection {
-	c := &collection{Shared: s, changed: changed, thorough: thorough || s.sweeping, began: s.now()}
+	c := &collection{Shared: s, changed: changed, thorough: thorough || s.sweeping, began: s.now(),
+		before: s.Stats()}
 	c.everything = changed.recount || s.table.next == 0
 	if changed.recount || thorough {
 		s.countLogs()
@@ -140,7 +147,7 @@ func (s *Shared) beginCollection(changed changes, thorough bool) *collection {
 	if thorough {
 		s.table.forgetFailures()
 	}
-	c.pressure = s.measurePressure()
+	c.pressure = s.Pressure()
 	return c
 }
 
@@ -195,12 +202,11 @@ func (c *collection) choose() (chosen []uint64) {
 
 // trim frees the space of deleted batches in the segments that c.choose selects.
 func (c *collection) trim() error {
-	c.pressure = c.measurePressure()
+	c.publishStats()
 	chosen := c.choose()
 	if len(chosen) == 0 {
 		return nil
 	}
-	c.backlogSince = cmp.Or(c.backlogSince, c.began)
 	refs := c.references(chosen)
 	located, extents, first := refs.extents(iosched.Reclaim, chosen)
 	c.backlog = c.backlog || len(located) < len(chosen)
@@ -224,6 +230,7 @@ func (c *collection) trim() error {
 			c.again = true
 		}
 		c.table.put(state)
+		c.publishStats()
 	}
 	c.backlog = c.backlog || c.punched+c.packed > 0 && c.table.deadBytes > c.deadMax()
 	return first
@@ -257,7 +264,7 @@ func (c *collection) pack(seq uint64, live liveExtents) (space int64, err error)
 // The caller has taken the segment out of the table.
 func (c *collection) trimOne(p *segmentState, live liveExtents) (err error) {
 	pack := c.cannotPunch || p.isPunched()
-	if !pack && !p.Packed && c.copiesInIdleTime() && 2*(p.Space-live.pages()) < p.dead() {
+	if !c.cannotPunch && !p.Packed && c.copiesInIdleTime() && 2*(p.Space-live.pages()) < p.dead() {
 		worth := p.deadShare() >= deadShareMin
 		if !worth || !p.trim.urgent && c.mayWaitForIdleTime() {
 			p.trim = trimState{live: p.live, left: true}
@@ -266,7 +273,6 @@ func (c *collection) trimOne(p *segmentState, live liveExtents) (err error) {
 		}
 		pack = true
 	}
-	c.hurry(pack)
 	var space int64
 	if pack {
 		space, err = c.pack(p.Seq, live)

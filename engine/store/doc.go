@@ -127,7 +127,7 @@
 // Dead space (space that no log refers to) stays below 0.2 times the live bytes, or below 0.9 times the live bytes if
 // only a copy can free it and that copy waits for idle time or the file system cannot punch holes (deadspace.go). This
 // bound excludes segments whose live bytes are still decreasing through retention. If all dead space nears the node's
-// bound, Collect stops waiting and slows the producers (pressure.go).
+// bound, Collect stops waiting, and the caller slows the producers (pressure.go).
 //
 // # Rewriting an index
 //

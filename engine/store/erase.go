@@ -20,10 +20,8 @@ func (s *Shared) Erase(through uint64, erased map[uint64]int64) (more bool, err 
 	c := s.beginCollection(s.takeChanges(), false)
 	segments := s.log.Shared()
 	err = c.refreshAll()
-	s.update(func() {
-		s.stats.Discarded += c.discarded
-		s.changes.run = true
-	})
+	c.publishStats()
+	s.Changed()
 	maps.DeleteFunc(erased, func(seq uint64, _ int64) bool { return s.table.states[seq] == nil })
 	var wanted []uint64
 	for _, seg := range segments {

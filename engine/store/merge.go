@@ -20,8 +20,9 @@ import (
 const (
 	// A merge covers at least mergeSegmentsMin segments, and at most mergeSegmentsMin times SharedBounds.MergeBytes.
 	mergeSegmentsMin, mergeSegmentsMax = 64, 4096
-	// One rewrite moves at most moveBytesMax and moveBatchesMax, which are in memory meanwhile.
-	moveBytesMax, moveBatchesMax = 2 << 20, 8 << 10
+	// One rewrite moves at most moveBytesMax and moveBatchesMax, which are in memory meanwhile. No space is freed
+	// during its reads, so it also stops at SharedBounds.MergeBytes, and after the batches of moveSegmentsMax segments.
+	moveBytesMax, moveBatchesMax, moveSegmentsMax = 2 << 20, 8 << 10, 256
 	// movesMax limits the rewrites in one call of Collect.
 	movesMax = 16
 )
@@ -35,7 +36,8 @@ type merge struct {
 // mergedLog is a log that may still refer to the segments of a merge.
 type mergedLog struct {
 	*Log
-	next ids.LogIndex // the earlier entries are moved or damaged
+	bytesMax int64        // for one rewrite
+	next     ids.LogIndex // the earlier entries are moved or damaged
 }
 
 // mergeRemains begins a merge if enough segments wait for it, and continues the current merge for a few steps.
@@ -56,6 +58,9 @@ func (c *collection) mergeRemains() (first error) {
 	}
 	var busy []mergedLog
 	for moves := 0; len(m.logs) > 0 && moves < movesMax; {
+		if moves > 0 && c.now().Sub(c.began) >= collectTimeMax {
+			break
+		}
 		l := &m.logs[0]
 		moved, err := l.moveSome(m.segments)
 		if moved {
@@ -93,7 +98,7 @@ func (c *collection) beginMerge() {
 	}
 	for _, l := range c.openLogs() {
 		if l.view.Load().segments().containsAny(c.merge.segments) {
-			c.merge.logs = append(c.merge.logs, mergedLog{Log: l})
+			c.merge.logs = append(c.merge.logs, mergedLog{Log: l, bytesMax: min(moveBytesMax, c.Bounds.MergeBytes)})
 		}
 	}
 }
@@ -140,12 +145,14 @@ func (l *Log) hasStaged() bool {
 func (l *mergedLog) readRemains(f *file, segments []uint64) (copies []Entry, next ids.LogIndex, err error) {
 	var items []item
 	err = l.withFile(iosched.Reclaim, f, func(h reader, blocks []block) error {
+		var uses segmentUses
 		var bytes int64
 		err := walkSegments(f, h, blocksFromIndex(blocks, l.next), segments, func(it *item) bool {
 			if it.index >= l.next {
 				items, bytes = append(items, *it), bytes+it.bytes
+				uses.add(it.segment, it.bytes)
 			}
-			return bytes < moveBytesMax && len(items) < moveBatchesMax
+			return bytes < l.bytesMax && len(items) < moveBatchesMax && len(uses) < moveSegmentsMax
 		})
 		if err != nil || len(items) == 0 {
 			return err

@@ -34,7 +34,7 @@ func (n *sharedNode) shrinkTo(p int, offset ids.Offset) error {
 
 // moveAll moves the batches that a log has in the given segments into its data files.
 func moveAll(l *Log, segments []uint64) error {
-	for m := (mergedLog{Log: l}); ; {
+	for m := (mergedLog{Log: l, bytesMax: 60_000}); ; {
 		if moved, err := m.moveSome(segments); !moved {
 			return err
 		}

@@ -26,7 +26,7 @@ type Shared struct {
 	SettleTime time.Duration
 	// Sorting enables Sort, and lets Collect leave copies to it. It may be nil. Set it before the first Collect.
 	Sorting *Sorting
-	// Bounds lets Collect merge the remains of old segments and slow the producers. It may be nil. Set it before the
+	// Bounds lets Collect merge the remains of old segments and enables Pressure. It may be nil. Set it before the
 	// first Collect.
 	Bounds *SharedBounds
 
@@ -40,22 +40,23 @@ type Shared struct {
 	peak shrink.Peak     // of open
 	// live holds the referenced bytes of each segment, for the logs that are counted. A total may be too high, but is
 	// too low only if the segment is held.
-	live map[uint64]int64
+	live      map[uint64]int64
+	liveTotal int64 // the sum of live
 	// holds maps a log's directory to the segments that are pinned for that log. A log needs pins while it is not open
 	// or not counted, and after it has failed, because Collect cannot see all of its references then.
-	holds   map[string]hold
-	sparse  map[uint64]bool // segments whose dead space waits for a copy in idle time
-	changes changes
-	stats   SharedStats
+	holds     map[string]hold
+	sparse    map[uint64]bool // segments whose dead space waits for a copy in idle time
+	changes   changes
+	stats     SharedStats
+	statsNext uint64 // stats covers the segments below this number; see releasedSince
 
 	// Collect and Erase hold collecting, including during I/O. Only they use the fields below.
-	collecting   sleep.Mutex
-	table        segmentTable
-	merge        merge
-	cannotPunch  bool
-	sweeping     bool      // a thorough Collect has left work for the next call
-	surplusAt    time.Time // since when too many discarded segments await reuse; zero if they do not
-	backlogSince time.Time // since when segments have waited to be trimmed; zero if none waits
+	collecting  sleep.Mutex
+	table       segmentTable
+	merge       merge
+	cannotPunch bool
+	sweeping    bool      // a thorough Collect has left work for the next call
+	surplusAt   time.Time // since when too many discarded segments await reuse; zero if they do not
 
 	// Only Sort uses these two fields.
 	sorts     map[uint64]sortState // the segments that may need a sort
@@ -180,7 +181,7 @@ func (s *Shared) opened(l *Log, uses segmentUses) {
 // count adds all references of an open log to the totals; s.mu is held.
 func (s *Shared) count(l *Log, uses segmentUses) {
 	for _, u := range uses {
-		s.live[u.segment] += u.bytes
+		s.addLive(u.segment, u.bytes)
 		s.touch(u.segment, byRetention)
 	}
 	l.counted = true
@@ -195,7 +196,7 @@ func (s *Shared) referred(l *Log, added segmentUses) {
 			return
 		}
 		for _, u := range added {
-			s.live[u.segment] += u.bytes
+			s.addLive(u.segment, u.bytes)
 		}
 	})
 }
@@ -213,15 +214,21 @@ func (s *Shared) released(l *Log, uses readUses, why cause) {
 func (s *Shared) subtract(uses readUses, why cause) {
 	s.changes.recount = s.changes.recount || !uses.known
 	for _, u := range uses.list {
-		switch live := s.live[u.segment]; {
-		case live > u.bytes:
-			s.live[u.segment] = live - u.bytes
-		case live == u.bytes:
-			delete(s.live, u.segment)
-		default: // someone has replaced an index
+		if u.bytes <= s.live[u.segment] {
+			s.addLive(u.segment, -u.bytes)
+		} else { // someone has replaced an index
 			s.changes.recount = true
 		}
 		s.touch(u.segment, why)
+	}
+}
+
+// addLive changes the total of a segment; s.mu is held.
+func (s *Shared) addLive(seq uint64, bytes int64) {
+	s.liveTotal += bytes
+	s.live[seq] += bytes
+	if s.live[seq] == 0 {
+		delete(s.live, seq)
 	}
 }
 
@@ -319,7 +326,7 @@ func (s *Shared) takeChanges() changes {
 	if !taken.recount {
 		return taken
 	}
-	s.live = map[uint64]int64{}
+	s.live, s.liveTotal = map[uint64]int64{}, 0
 	for dir, h := range s.holds {
 		h.counted = false
 		s.holds[dir] = h

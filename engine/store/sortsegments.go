@@ -37,7 +37,7 @@ const (
 	// adjacentGap is the largest distance between two adjacent batches. It covers the headers of the WAL.
 	adjacentGap = 256
 	// batchesMax limits the batches whose locations are in memory at a time, unless one segment has more.
-	batchesMax = 256 << 10
+	batchesMax = 128 << 10
 	// sortRetry is the pause after which a segment is tried again.
 	sortRetry = 10 * time.Minute
 )

@@ -138,6 +138,9 @@ func (s *Scheduler) SetBehind(c Class, behind float64) {
 // SetDeadSpace tells how close the space of deleted records is to its bound while the node frees that space, from 0 to
 // 1. The class Reclaim is fully behind from one half on, and the WAL slows its writes; see DeadSpace.
 func (s *Scheduler) SetDeadSpace(pressure float64) {
+	if s.DeadSpace() == pressure {
+		return
+	}
 	s.update(func() { s.deadSpace.Store(math.Float64bits(pressure)) })
 }
 

@@ -225,6 +225,13 @@ func (s *Scheduler) Limit() float64 {
 	return s.limit.rate
 }
 
+// Pace returns the bytes per second at which the scheduler admits work. It is a guess unless the limit is known.
+func (s *Scheduler) Pace() float64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.limit.rate
+}
+
 // FrameBytes returns the most bytes that one commit should write, given the size of the backlog. On a busy disk, it
 // divides a backlog into equal frames, so that the oldest records do not wait for the transfer of the newest.
 func (s *Scheduler) FrameBytes(backlog int64) int64 {

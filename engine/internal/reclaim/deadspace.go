@@ -10,6 +10,14 @@ import (
 // Punching the holes of shared segments can take seconds, during which the WAL would outgrow its budget. An Offloader
 // that runs in a Loop therefore frees the space of deleted records on a second goroutine. If the disk is nearly full,
 // offloading needs that space first, and the Offloader does the work itself.
+//
+// If freeing space takes long while the dead space nears its bound, the Offloader reports that pressure to the
+// scheduler, which gives the work more of the disk and slows the producers. Dead space that cannot be freed never slows
+// them.
+
+// collectDelayMax is how long the second goroutine may run before the pressure counts. Punching holes is usually done
+// by then.
+const collectDelayMax = time.Second
 
 // collect frees the space of deleted records in shared segments, or starts to. A later call returns an error of the
 // second goroutine.
@@ -21,6 +29,9 @@ func (o *Offloader) collect(ctx context.Context) error {
 	occupied := shared.Stats().Segments > 0 || o.cfg.WAL.Reusable() > 0
 	urgent := occupied && o.lowOnSpace()
 	if running := o.collected != nil && len(o.collected) == 0; running && !urgent {
+		if time.Since(o.collectedAt) >= collectDelayMax {
+			o.cfg.Scheduler.SetDeadSpace(shared.Pressure())
+		}
 		return nil
 	}
 	earlier := o.awaitCollect()
@@ -31,9 +42,13 @@ func (o *Offloader) collect(ctx context.Context) error {
 	if o.inLoop && occupied && !urgent {
 		aside, stop := context.WithCancel(ctx)
 		result := make(chan error, 1)
-		o.collected, o.stopCollect = result, stop
+		o.collected, o.stopCollect, o.collectedAt = result, stop, time.Now()
 		go func() { result <- o.collectUntil(thorough, nil, func() bool { return aside.Err() != nil }) }()
 		return earlier
+	}
+	if urgent {
+		o.cfg.Scheduler.SetDeadSpace(shared.Pressure())
+		defer o.cfg.Scheduler.SetDeadSpace(0)
 	}
 	return errors.Join(earlier, o.collectUntil(thorough, o.cfg.Reserve, func() bool {
 		overBudget := o.cfg.BudgetBytes > 0 && o.cfg.WAL.Size()-o.pinned > o.cfg.BudgetBytes
@@ -46,6 +61,7 @@ func (o *Offloader) awaitCollect() (err error) {
 	if o.collected != nil {
 		o.stopCollect()
 		err, o.collected = <-o.collected, nil
+		o.cfg.Scheduler.SetDeadSpace(0)
 	}
 	return err
 }

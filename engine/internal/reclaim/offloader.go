@@ -13,6 +13,7 @@ import (
 	"dyno/engine/replica"
 	"dyno/engine/store"
 	"dyno/internal/diskreserve"
+	"dyno/internal/iosched"
 	"dyno/internal/mutant"
 	"dyno/wal"
 )
@@ -52,6 +53,8 @@ type Config struct {
 	Reserve *Reserve
 	// Sweeper frees obsolete entries with the space of the Reserve. It may be nil.
 	Sweeper *Sweeper
+	// Scheduler is told when freeing space falls behind. It may be nil.
+	Scheduler *iosched.Scheduler
 	// ImageBytesMax is the size of the largest segment that may be cached in memory, or 0 for no limit. The entries of
 	// a larger segment are read individually.
 	ImageBytesMax int64
@@ -99,6 +102,7 @@ type Offloader struct {
 	inLoop      bool       // see deadspace.go
 	collected   chan error // capacity 1; receives the result of the second goroutine; nil if there is none
 	stopCollect context.CancelFunc
+	collectedAt time.Time // when the second goroutine was started
 }
 
 // Stats counts the work of an Offloader since it was created.
