@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"dyno/engine/ids"
+	"dyno/engine/internal/datadir"
 	"dyno/engine/internal/lifecycle"
 	"dyno/engine/internal/memory"
 	"dyno/internal/problem"
@@ -27,7 +28,7 @@ func (n *Node) startMemoryLoans() {
 	logged, round := false, 0
 	adjust := func(context.Context) {
 		if round%storeRounds == 0 {
-			storeBytes = n.storeUsage().HeapBytes
+			storeBytes = n.measureStore(datadir.Blocks{}).HeapBytes
 		}
 		round++
 		state := n.measureState()

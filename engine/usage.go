@@ -26,7 +26,7 @@ const requestIDBytes = 53
 
 // usage returns who owns the node's heap and disk. The node must have started.
 func (n *Node) usage() *usage.Report {
-	log, files := n.log.Usage(), n.storeUsage()
+	log, files := n.log.Usage(), n.measureStore(n.dir.Blocks())
 	r := &usage.Report{Heap: n.heapOwners(log, files), Disk: n.diskOwners(log, files)}
 	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
 	metrics.Read(live)
@@ -37,7 +37,7 @@ func (n *Node) usage() *usage.Report {
 	return r
 }
 
-func (n *Node) heapOwners(log wal.Usage, files store.Usage) (l usage.Ledger) {
+func (n *Node) heapOwners(log wal.Usage, files storeUsage) (l usage.Ledger) {
 	b, front, indexes := &n.memory, n.front.Snapshot(), n.storage.Indexes.Stats()
 	requests := min(int64(n.meta.Applied()), metadata.RememberedMax)
 	l.Add("node", nodeBytes+peerBytes*int64(len(n.meta.OtherNodes())), 0)
@@ -64,14 +64,23 @@ func (n *Node) heapOwners(log wal.Usage, files store.Usage) (l usage.Ledger) {
 	return l
 }
 
-// storeUsage adds up the files of all replicas. Its heap includes the list of the shared segments.
-func (n *Node) storeUsage() store.Usage {
-	sum := store.Usage{HeapBytes: n.storage.Shared.HeapBytes()}
+// storeUsage is the sum over the files of all replicas. Its heap includes the list of the shared segments.
+type storeUsage struct {
+	store.Usage
+	overheadBytes int64 // the directories, and the unused parts of blocks
+}
+
+func (n *Node) measureStore(blocks datadir.Blocks) (sum storeUsage) {
+	sum.HeapBytes = n.storage.Shared.HeapBytes()
 	for _, r := range n.replicas.All() {
 		u := r.Files.Usage()
 		sum.HeapBytes += u.HeapBytes
 		sum.IndexBytes += u.IndexBytes
 		sum.DataBytes += u.DataBytes
+		if pairs := u.Files / 2; pairs > 0 { // each data file has an index file
+			sum.overheadBytes += blocks.DirBytes + blocks.Padding(pairs, u.IndexBytes) +
+				blocks.Padding(pairs, u.DataBytes)
+		}
 	}
 	return sum
 }
@@ -97,13 +106,14 @@ func (n *Node) peerQueueBytes() (bytes int64) {
 	return bytes
 }
 
-func (n *Node) diskOwners(log wal.Usage, files store.Usage) (l usage.Ledger) {
+func (n *Node) diskOwners(log wal.Usage, files storeUsage) (l usage.Ledger) {
 	snapshot, _ := n.cfg.FS.Stat(path.Join(n.dir.Home(), datadir.MetadataDir, metastore.SnapshotFile)) // may be missing
 	l.Add("wal", n.log.Size()+log.CatalogBytes, n.cfg.WAL.BudgetBytes)
 	l.Add("wal_spares", log.SpareBytes, 0)
 	l.Add("shared_segments", n.storage.Shared.Stats().SpaceBytes, 0)
 	l.Add("partition_data", files.DataBytes, 0)
 	l.Add("partition_indexes", files.IndexBytes, 0)
+	l.Add("partition_overhead", files.overheadBytes, 0)
 	l.Add("metadata", snapshot, 0)
 	l.Add("reserve", n.reserve.Held(), n.reserve.Bytes)
 	l.Add("abandoned_wals", n.dir.OldBytes(), 0)

@@ -35,6 +35,16 @@ func (osFS) Inodes(dir string) (free, total int64, err error) {
 	return int64(min(st.Ffree, st.Files, unlimitedBytes)), int64(min(st.Files, unlimitedBytes)), err
 }
 
+// Blocks returns the unit in which the file system gives space to files, and the space of the directory itself.
+func (osFS) Blocks(dir string) (blockBytes, dirBytes int64, err error) {
+	var own unix.Stat_t
+	if err := unix.Stat(dir, &own); err != nil {
+		return 0, 0, &fs.PathError{Op: "stat", Path: dir, Err: err}
+	}
+	st, err := statfs(dir)
+	return min(int64(st.Frsize), DirectAlign), own.Blocks * 512, err // ZFS reports its largest record
+}
+
 // inodeCounter is implemented by an FS that limits the number of its files.
 type inodeCounter interface {
 	Inodes(dir string) (free, total int64, err error)
@@ -43,6 +53,13 @@ type inodeCounter interface {
 func (s *scheduledFS) Inodes(dir string) (free, total int64, err error) {
 	if c, ok := s.FS.(inodeCounter); ok {
 		return c.Inodes(dir)
+	}
+	return 0, 0, nil
+}
+
+func (s *scheduledFS) Blocks(dir string) (blockBytes, dirBytes int64, err error) {
+	if disk, ok := s.FS.(osFS); ok {
+		return disk.Blocks(dir)
 	}
 	return 0, 0, nil
 }
