@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"dyno/engine/admin"
 	"dyno/engine/ids"
 	"dyno/engine/kafka"
 	"dyno/engine/metadata"
@@ -24,17 +25,17 @@ func TestReplicasBeyondTheMemoryAreRefused(t *testing.T) {
 		c.nodes[small-1].replicasMax.Store(20)
 		pass(2 * time.Second)
 		c.topic("t", 10, 3)
-		admin, text := kadm.NewClient(c.client()), fmt.Sprintf("node %d would hold 21 replicas", small)
+		adm, text := kadm.NewClient(c.client()), fmt.Sprintf("node %d would hold 21 replicas", small)
 		for _, create := range []func() (kadm.CreateTopicResponses, error){
-			func() (kadm.CreateTopicResponses, error) { return admin.ValidateCreateTopics(c.ctx(), 11, 3, nil, "u") },
-			func() (kadm.CreateTopicResponses, error) { return admin.CreateTopics(c.ctx(), 11, 3, nil, "u") },
+			func() (kadm.CreateTopicResponses, error) { return adm.ValidateCreateTopics(c.ctx(), 11, 3, nil, "u") },
+			func() (kadm.CreateTopicResponses, error) { return adm.CreateTopics(c.ctx(), 11, 3, nil, "u") },
 		} {
 			res, _ := create()
 			if got := res["u"]; !errors.Is(got.Err, kerr.PolicyViolation) || !strings.Contains(got.ErrMessage, text) {
 				t.Errorf("a topic that does not fit: %v: %s", got.Err, got.ErrMessage)
 			}
 		}
-		added, _ := admin.CreatePartitions(c.ctx(), 11, "t")
+		added, _ := adm.CreatePartitions(c.ctx(), 11, "t")
 		wantErr(t, "partitions that do not fit", added["t"].Err, kerr.PolicyViolation)
 
 		c.topic("elsewhere", 60, 2) // fits only without the small node
@@ -44,8 +45,28 @@ func TestReplicasBeyondTheMemoryAreRefused(t *testing.T) {
 		}
 		moved := c.nodes[0].reassign(c.ctx(), "elsewhere", 0, []ids.NodeID{small})
 		wantErr(t, "a move to the full node", moved, metadata.ErrTooMany)
-		if _, err := admin.FetchOffsets(c.ctx(), "group"); err != nil && !errors.Is(err, kerr.GroupIDNotFound) {
+		if _, err := adm.FetchOffsets(c.ctx(), "group"); err != nil && !errors.Is(err, kerr.GroupIDNotFound) {
 			t.Errorf("the internal topic is not exempt: %v", err)
+		}
+	})
+}
+
+// The replicas of an emptied node may exceed the limits of the other nodes, but not by any amount.
+func TestPlansMayExceedTheLimitOnReplicas(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		c := newTestCluster(t, 3)
+		c.awaitNewestLevel()
+		c.topic("t", 12, 2) // each node holds 8 replicas, and needs room for 12
+		for _, x := range []struct {
+			limit int64
+			fits  bool
+		}{{7, false}, {8, true}} {
+			c.nodes[0].replicasMax.Store(x.limit)
+			pass(2 * time.Second)
+			_, err := c.nodes[0].Rebalance(c.ctx(), admin.Rebalance{Empty: []ids.NodeID{3}})
+			if (err == nil) != x.fits {
+				t.Errorf("with a limit of %d replicas: %v", x.limit, err)
+			}
 		}
 	})
 }

@@ -140,7 +140,7 @@ func (s *Store) propose(ctx context.Context, c admin.Change, term ids.Term) (met
 	if err != nil {
 		return metadata.Result{}, err
 	}
-	release, err := s.reserveRoom(c.Record)
+	release, err := s.reserveRoom(c.Record, term != 0)
 	if err != nil {
 		return metadata.Result{}, err
 	}

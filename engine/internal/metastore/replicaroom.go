@@ -84,19 +84,28 @@ func (s *Store) ReleaseOldImage() {
 
 // CheckRoom returns metadata.ErrTooMany if a node that holds some replicas has no memory for the added replicas.
 func (s *Store) CheckRoom(node ids.NodeID, held, added int) error {
+	return s.checkRoom(node, held, added, 100)
+}
+
+// plannedPercent is the share of its limit that a node may hold through the controller's own plans. The planner does
+// not know the limits, and must be able to replace the replicas of a dead node. A node beyond its limit keeps working
+// with smaller caches, and reports a problem.
+const plannedPercent = 150
+
+func (s *Store) checkRoom(node ids.NodeID, held, added, percent int) error {
 	if s.cfg.ReplicasMax == nil || added == 0 {
 		return nil
 	}
-	if most := s.cfg.ReplicasMax(node); most > 0 && held+added > most {
+	if most := s.cfg.ReplicasMax(node); most > 0 && held+added > most*percent/100 {
 		return fmt.Errorf("%w: node %d would hold %d replicas, but its memory limit allows %d; delete unused topics, "+
 			"add nodes, or raise the memory limit", metadata.ErrTooMany, node, held+added, most)
 	}
 	return nil
 }
 
-// reserveRoom admits an encoded record that this node is about to propose. The caller must call release when the
-// proposal has ended.
-func (s *Store) reserveRoom(encoded []byte) (release func(), err error) {
+// reserveRoom admits an encoded record that this node is about to propose. planned means that the controller has
+// chosen the nodes. The caller must call release when the proposal has ended.
+func (s *Store) reserveRoom(encoded []byte, planned bool) (release func(), err error) {
 	_, _, rec, err := metadata.Decode(encoded)
 	if err != nil {
 		return nil, err
@@ -112,8 +121,12 @@ func (s *Store) reserveRoom(encoded []byte) (release func(), err error) {
 	for _, other := range r.proposed {
 		countAdded(proposed, img, other)
 	}
+	percent := 100
+	if planned {
+		percent = plannedPercent
+	}
 	for _, node := range slices.Sorted(maps.Keys(added)) {
-		if err := s.CheckRoom(node, r.holdings[node].Replicas+proposed[node], added[node]); err != nil {
+		if err := s.checkRoom(node, r.holdings[node].Replicas+proposed[node], added[node], percent); err != nil {
 			return nil, err
 		}
 	}
