@@ -100,6 +100,44 @@ func expiredPartIsFreed(t *testing.T) error {
 	return nil
 }
 
+// A log that keeps dropping the first entries of its only file uses bounded space, with and without holes.
+func TestShrinkingFileStaysBounded(t *testing.T) {
+	const fileBytes, batchBytes = 1 << 20, 10_001
+	for limit, plan := range map[int64]vfs.Plan{3 * batchBytes: nil, fileBytes + batchBytes: cannotPunch} {
+		n := newSharedNode(t, 1)
+		if plan != nil {
+			n.setPlan(plan)
+		}
+		l, m := n.logs[0], n.models[0]
+		l.SetFileLimits(fileBytes, 0)
+		for range 150 {
+			n.must(errors.Join(l.Append([]Entry{m.next(1, false, 1, 1, batchBytes)}), l.Checkpoint(nil)))
+			n.must(n.shrinkTo(0, m.last().End-1))
+			data, err := n.mem.Open(l.view.Load().tail().key.path + logSuffix)
+			n.must(err)
+			space, err := vfs.Space(data)
+			n.must(errors.Join(err, data.Close()))
+			if space > limit {
+				t.Fatalf("one batch takes %d bytes, want at most %d", space, limit)
+			}
+		}
+	}
+}
+
+// Collect ends although its copies bring the dead space so close to the bound for waiting that one segment decides.
+func TestCollectEndsAtTheIdleBound(t *testing.T) {
+	n := newSharedNode(t, 2)
+	n.shared.Sorting = &Sorting{Allowed: func() bool { return true }, LowOnSpace: func() bool { return false },
+		BufferBytes: func() int64 { return 1 << 20 }}
+	for range 3100 {
+		n.write(0, 1, false, 1300)
+		n.write(1, 1, false, 2600)
+	}
+	n.must(n.offload(func() bool { return true }))
+	n.expire(1, 1)
+	n.must(n.collect(false))
+}
+
 // age writes segments in which partition 0 is busy and expires at once, and each other partition has one small batch.
 func (n *sharedNode) age(segments int) {
 	for range segments {

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"dyno/engine/ids"
+	"dyno/wal"
 	"dyno/wal/vfs"
 )
 
@@ -25,11 +26,12 @@ type writer struct {
 	bufs       [][]byte    // buffered batches, to be written to the data file at logPos
 	bufBytes   int64
 	logPos     int64
-	logStart   int64  // logPos at the last checkpoint
-	firstMS    int64  // timestamp of the file's first batch; 0 if there is none
-	idxBuf     []byte // buffered index frames, to be written at f.idxBytes
-	whole      bool   // the index gets its name only when all of it is durable; see rewriter
-	syncFailed bool   // a sync failed, so the log must be reopened to learn what is durable
+	logStart   int64        // logPos at the last checkpoint
+	firstMS    int64        // timestamp of the file's first batch; 0 if there is none
+	idxBuf     []byte       // buffered index frames, to be written at f.idxBytes
+	whole      bool         // the index gets its name only when all of it is durable; see rewriter
+	local      []wal.Extent // the batches in the data file; set only if whole is true
+	syncFailed bool         // a sync failed, so the log must be reopened to learn what is durable
 }
 
 const (
@@ -198,6 +200,9 @@ func (w *writer) addFrame(sp span, body []byte, last ids.Term) {
 	sp.pos, sp.length = w.frame(sp.kind(), body)
 	w.f.add(&sp, last)
 	w.added.add(sp.segment, sp.bytes)
+	if w.whole {
+		w.local = addLocal(w.local, &sp)
+	}
 	w.startFrame()
 }
 

@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"dyno/internal/iosched"
-	"dyno/internal/mutant"
 	"dyno/wal/vfs"
 )
 
@@ -91,9 +90,6 @@ func (l *Log) beginCommit(files []*file, state []byte) ([]*file, error) {
 	err := l.syncAll()
 	if err == nil {
 		files = append(slices.Clip(files), w.filled...)
-		if mutant.EarlyView.On() {
-			l.view.Store(&view{files: append(slices.Clip(files), &w.f)})
-		}
 		err = w.writeCheckpoint(files, state)
 	}
 	if err != nil && !w.syncFailed {

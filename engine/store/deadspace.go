@@ -124,6 +124,7 @@ type collection struct {
 	everything bool // the table must be built again
 	began      time.Time
 	pressure   float64     // see Shared.Pressure
+	idle       bool        // the result of mayWaitForIdleTime when the segments were chosen
 	before     SharedStats // at the start of the call
 
 	discarded, punched, packed int64
@@ -166,7 +167,8 @@ func (c *collection) deadMax() int64 {
 // normally do not count against the bound. They count only when deciding whether to trim a segment that consists mostly
 // of dead space.
 func (c *collection) choose() (chosen []uint64) {
-	t, idle := &c.table, c.mayWaitForIdleTime()
+	c.idle = c.mayWaitForIdleTime()
+	t, idle := &c.table, c.idle
 	waiting := t.waitingBytes
 	if idle {
 		waiting += t.leftBytes
@@ -266,7 +268,7 @@ func (c *collection) trimOne(p *segmentState, live liveExtents) (err error) {
 	pack := c.cannotPunch || p.isPunched()
 	if !c.cannotPunch && !p.Packed && c.copiesInIdleTime() && 2*(p.Space-live.pages()) < p.dead() {
 		worth := p.deadShare() >= deadShareMin
-		if !worth || !p.trim.urgent && c.mayWaitForIdleTime() {
+		if !worth || !p.trim.urgent && c.idle {
 			p.trim = trimState{live: p.live, left: true}
 			c.noteSparse(p.Seq, worth)
 			return nil

@@ -149,8 +149,8 @@
 //  4. Rename the new index to the name of the old index.
 //
 // Open deletes such an index if it is incomplete, and otherwise resumes at step 2. A read that overlaps with the
-// replacement of an index is repeated. References to shared segments are dropped after the rename is durable, so reason
-// 2 above holds.
+// replacement of an index is repeated. References to shared segments are dropped after the rename is durable, and Open
+// syncs the directory before it trusts a name (TestKilledRewrite), so reason 2 above holds.
 //
 // # Damage
 //

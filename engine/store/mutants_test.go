@@ -48,3 +48,13 @@ func TestMutantsRewrite(t *testing.T) {
 		}
 	}
 }
+
+func TestMutantsKilledRewrite(t *testing.T) {
+	defer mutant.Set("")
+	if err := mutant.Set("open-no-dir-sync"); err != nil {
+		t.Fatal(err)
+	}
+	if killDuringRewrite(t) == nil {
+		t.Error("the scenario passes although Open does not sync the directory")
+	}
+}

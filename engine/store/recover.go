@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"dyno/internal/iosched"
+	"dyno/internal/mutant"
 	"dyno/wal/vfs"
 )
 
@@ -47,7 +48,7 @@ func Open(o Options) (*Log, error) {
 //  2. Read the head and seal of the files between the checkpoint's first entry and the tail. Check the chain and
 //     Options.AtLeast.
 //  3. Truncate the tail to its checkpoint.
-//  4. Remove the files after the tail and the files before the first entry.
+//  4. Remove the files after the tail and the files before the first entry, and sync the directory.
 func (l *Log) recover() (*view, segmentUses, error) {
 	for _, finish := range []func() error{l.finishRemoval, l.finishReplacement, l.finishRewrite} {
 		if err := finish(); err != nil {
@@ -83,6 +84,12 @@ func (l *Log) recover() (*view, segmentUses, error) {
 		if err := l.cutTail(v.tail()); err != nil {
 			return nil, nil, err
 		}
+	}
+	for _, f := range v.files {
+		f.key.unpunched.Store(f.sum.holeBytes() > 0) // the earlier process may have failed to punch the holes
+	}
+	if len(pairs)+len(strays) == 0 {
+		return v, uses, nil
 	}
 	return v, uses, l.sweep(gone, strays)
 }
@@ -178,7 +185,8 @@ func (l *Log) cutTail(f *file) error {
 	return cutFile(l.fs, f.key.path+logSuffix, f.sum.logBytes)
 }
 
-// sweep deletes the given file pairs and stray files.
+// sweep deletes the given file pairs and stray files. It syncs the directory even if there are none, because a process
+// may have been killed between the rename of a new index and that sync.
 func (l *Log) sweep(pairs []fileID, strays []string) error {
 	for _, id := range pairs {
 		if err := removePair(l.fs, path.Join(l.opt.Dir, id.name())); err != nil {
@@ -190,7 +198,7 @@ func (l *Log) sweep(pairs []fileID, strays []string) error {
 			return err
 		}
 	}
-	if len(pairs)+len(strays) == 0 {
+	if len(pairs)+len(strays) == 0 && mutant.OpenNoDirSync.On() {
 		return nil
 	}
 	return l.fs.SyncDir(l.opt.Dir)

@@ -3,11 +3,13 @@ package store
 import (
 	"cmp"
 	"slices"
+	"sort"
 
 	"dyno/engine/ids"
 	"dyno/internal/iosched"
 	"dyno/internal/mutant"
 	"dyno/wal"
+	"dyno/wal/vfs"
 )
 
 // rewriter writes a new index for a file, or one index for several consecutive files. The new index omits all
@@ -246,20 +248,46 @@ func holesOf(f *file, h reader, blocks []block) (holes []wal.Extent, err error) 
 	var used []wal.Extent
 	c := newCursor(f, h, blocks)
 	for c.next() {
-		if c.span.kind() == kindEntries {
-			used = addHole(used, wal.Extent{Pos: c.span.logPos, Bytes: c.span.bytes})
-		}
+		used = addLocal(used, &c.span)
 	}
 	if err := c.close(); err != nil {
 		return nil, err
 	}
+	return gapsBetween(used, f.sum.logBytes), nil
+}
+
+// addLocal adds the part of the data file that a frame's batches take.
+func addLocal(used []wal.Extent, sp *span) []wal.Extent {
+	if sp.kind() != kindEntries {
+		return used
+	}
+	return addHole(used, wal.Extent{Pos: sp.logPos, Bytes: sp.bytes})
+}
+
+// gapsBetween returns the parts of a data file that the given extents leave, in ascending order. It sorts the extents.
+func gapsBetween(used []wal.Extent, size int64) (gaps []wal.Extent) {
 	slices.SortFunc(used, func(a, b wal.Extent) int { return cmp.Compare(a.Pos, b.Pos) })
 	var from int64
-	for _, e := range append(used, wal.Extent{Pos: f.sum.logBytes}) {
-		holes = addHole(holes, wal.Extent{Pos: from, Bytes: e.Pos - from})
+	for _, e := range append(used, wal.Extent{Pos: size}) {
+		gaps = addHole(gaps, wal.Extent{Pos: from, Bytes: e.Pos - from})
 		from = e.Pos + e.Bytes
 	}
-	return holes, nil
+	return gaps
+}
+
+// widenedHoles extends the new holes to whole pages as far as earlier holes adjoin them. Otherwise neither hole would
+// free the page that they share.
+func (w *rewriter) widenedHoles() []wal.Extent {
+	const page = vfs.DirectAlign
+	gaps := gapsBetween(w.out.local, w.out.f.sum.logBytes)
+	widened := make([]wal.Extent, len(w.holes))
+	for i, hole := range w.holes {
+		gap := gaps[sort.Search(len(gaps), func(k int) bool { return gaps[k].Pos > hole.Pos })-1]
+		from := max(gap.Pos, hole.Pos/page*page)
+		to := min(gap.Pos+gap.Bytes, (hole.Pos+hole.Bytes+page-1)/page*page)
+		widened[i] = wal.Extent{Pos: from, Bytes: to - from}
+	}
+	return widened
 }
 
 // after returns the start of a file that follows the item.

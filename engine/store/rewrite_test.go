@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 
 	"dyno/engine/ids"
 	"dyno/internal/iosched"
@@ -177,6 +178,18 @@ var rewrites = map[string]func(n *sharedNode) (*model, error){
 	},
 }
 
+// discardDurably runs Collect, and deletes the discarded segments, which the WAL might otherwise keep for reuse.
+func (n *sharedNode) discardDurably() error {
+	before := n.wal.Shared()
+	err := n.collect(true)
+	for _, seg := range before {
+		if _, kept := n.wal.SharedSegment(seg.Seq); !kept {
+			_ = n.mem.Remove(fmt.Sprintf("/wal/%016x.shared", seg.Seq)) // the WAL may have renamed or deleted the file
+		}
+	}
+	return errors.Join(err, n.mem.SyncDir("/wal"))
+}
+
 // cutDuringRewrite cuts the power at each disk call of a rewrite, and again during the recovery. Collect runs after the
 // rewrite. The log must then be as it was before the rewrite or after it.
 func cutDuringRewrite(t *testing.T, rewrite func(*sharedNode) (*model, error)) error {
@@ -193,7 +206,7 @@ func cutDuringRewrite(t *testing.T, rewrite func(*sharedNode) (*model, error)) e
 			var after *model
 			err := c.cutAfter(cut, func() (err error) {
 				if after, err = rewrite(c); err == nil {
-					err = errors.Join(c.collect(true), c.wal.SyncNames())
+					err = c.discardDurably()
 				}
 				return err
 			})
@@ -235,6 +248,91 @@ func TestPowerCutDuringRewrite(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
+}
+
+// killDuringRewrite kills the process between the rename of a new index and the sync of its directory. The next process
+// discards the merged segments, and then the power fails.
+func killDuringRewrite(t *testing.T) error {
+	for seed := range uint64(8) {
+		n := newSharedNode(t, 1)
+		n.logs[0].SetFileLimits(1<<20, 0)
+		n.fill(1, 25_000)
+		n.setPlan(func(c vfs.Call) vfs.Fault {
+			if c.Op == vfs.OpSyncDir && c.Name == "/parts/0" {
+				return vfs.Fault{Err: syscall.EIO}
+			}
+			return vfs.Fault{}
+		})
+		m := mergedLog{Log: n.logs[0], bytesMax: 1 << 20}
+		if _, err := m.moveSome([]uint64{1, 2}); !errors.Is(err, ErrFailed) {
+			t.Fatalf("got %v, want ErrFailed", err)
+		}
+		n.plan.Store(nil)
+		n.must(n.wal.Close())
+		n.start(1)
+		n.must(errors.Join(n.discardDurably(), n.wal.Close()))
+		n.mem = n.mem.PowerCut(seed)
+		n.start(1)
+		if err := n.check(0); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func TestKilledRewrite(t *testing.T) {
+	if err := killDuringRewrite(t); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// A rewrite waits for a file descriptor after its rename, instead of failing the log.
+func TestRewriteWaitsForDescriptor(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, failures := newSharedNode(t, 1), 20
+		n.fill(1, 25_000)
+		n.setPlan(func(c vfs.Call) vfs.Fault {
+			if c.Op == vfs.OpSyncDir && c.Name == "/parts/0" && failures > 0 {
+				failures--
+				return vfs.Fault{Err: syscall.EMFILE}
+			}
+			return vfs.Fault{}
+		})
+		n.must(errors.Join(moveAll(n.logs[0], []uint64{1}), n.check(0)))
+	})
+}
+
+// The start of a file without its first entries can be salvaged although the file's head is damaged.
+func TestSalvageStartOfShortenedFile(t *testing.T) {
+	n := newSharedNode(t, 1)
+	n.fill(1, 25_000)
+	n.must(n.shrinkTo(0, 6))
+	n.flip(n.logs[0].view.Load().files[0].indexName(), 40)
+	found, err := SalvageCheckpoint(Options{FS: n.disk, Dir: "/parts/0"})
+	if err != nil || found.Start == nil || *found.Start != n.models[0].before || found.Start.End != 6 {
+		t.Errorf("got the start %+v, want %+v: %v", found.Start, n.models[0].before, err)
+	}
+}
+
+// Holes that could not be punched are erased later, also after a restart.
+func TestRepunchAfterRestart(t *testing.T) {
+	n := newSharedNode(t, 1)
+	for range 4 {
+		n.write(0, 1, false, 10_000)
+	}
+	n.must(n.offload(func() bool { return false }))
+	n.setPlan(func(c vfs.Call) vfs.Fault {
+		if (c.Op == vfs.OpPunch || c.Op == vfs.OpWrite) && strings.HasSuffix(c.Name, logSuffix) {
+			return vfs.Fault{Err: syscall.ENOSPC}
+		}
+		return vfs.Fault{}
+	})
+	if err := n.shrinkTo(0, 6); !errors.Is(err, syscall.ENOSPC) {
+		t.Fatalf("got %v, want ENOSPC", err)
+	}
+	n.plan.Store(nil)
+	n.restart(1)
+	n.must(errors.Join(n.logs[0].Repunch(), n.checkHoles(), n.check(0)))
 }
 
 // A rewrite that finds no space at any of its steps leaves the log readable and writable.

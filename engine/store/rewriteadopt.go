@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+	"time"
 
 	"dyno/internal/iosched"
 	"dyno/internal/mutant"
@@ -85,7 +86,7 @@ func (w *rewriter) adopt() error {
 		old.key.replaced.Store(true)
 		l.forget(old)
 	}
-	punchErr := l.punch(first.key.path+logSuffix, w.holes)
+	punchErr := l.punch(first.key.path+logSuffix, w.widenedHoles())
 	next.key.unpunched.Store(punchErr != nil || first.key.unpunched.Load())
 	err := l.renameIndex(w.name, next, w.files[1:])
 	if !w.deletesData() && (errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)) {
@@ -138,10 +139,16 @@ func (l *Log) syncNames() error {
 	return l.withDescriptor(func() error { return l.fs.SyncDir(l.opt.Dir) })
 }
 
+// A step that cannot be undone waits up to descriptorTries times descriptorPause for a free file descriptor.
+const descriptorTries, descriptorPause = 500, 10 * time.Millisecond
+
 // withDescriptor repeats a call that has found no free file descriptor, after closing the cached files.
 func (l *Log) withDescriptor(call func() error) error {
 	err := call()
-	if vfs.NoDescriptor(err) && l.opt.Cache.closeIdle() {
+	for tries := 0; vfs.NoDescriptor(err) && tries < descriptorTries; tries++ {
+		if !l.opt.Cache.closeIdle() {
+			time.Sleep(descriptorPause)
+		}
 		err = call()
 	}
 	return err
@@ -164,7 +171,7 @@ func (l *Log) punch(name string, holes []wal.Extent) (err error) {
 	return data.Datasync()
 }
 
-// Repunch erases the freed batches that an error has left in the data files since the log was opened.
+// Repunch erases the freed batches that an error may have left in the data files.
 func (l *Log) Repunch() (first error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -159,7 +159,7 @@ func SalvageCheckpoint(o Options) (out SalvagedCheckpoint, err error) {
 		err = visitFrames(o.FS, f, func(fr *frame) {
 			if h, ok := parseHead(fr.body, f.name); ok && fr.kind == kindHead {
 				start = &Boundary{h.id.first - 1, h.id.prevTerm, h.id.base}
-			} else if sp, _, ok := parseSpan(fr); ok && sp.first == f.id.first {
+			} else if sp, _, ok := parseSpan(fr); ok && (sp.first == f.id.first || fr.pos == placedHeadBytes) {
 				start = &Boundary{sp.first - 1, sp.term, sp.base}
 			} else if fr.kind == kindCheckpoint && newest {
 				if c, ok := parseCheckpoint(fr.body); ok {

@@ -62,7 +62,9 @@ func (w *writer) hasRoom(m *meta, fileBytes int64) bool {
 	if w.indexEnd()-w.f.staleBytes-w.f.kLen > idxBytesMax {
 		return false
 	}
-	used := w.f.sum.batchBytes() + w.build.bytes
+	// Holes count, or a file that keeps losing its first entries would grow for ever, and holes do not always free
+	// space.
+	used := w.f.sum.logBytes + w.f.sum.sharedBytes + w.build.bytes
 	return m.kind != entryBatch || used == 0 || used+m.bytes <= fileBytes
 }
 

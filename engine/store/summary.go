@@ -44,6 +44,9 @@ const (
 	formatPlaced
 )
 
+// placedHeadBytes is the size of a head frame in formatPlaced. An index in formatDense has no frame at that position.
+const placedHeadBytes = frameHeaderBytes + 40
+
 // head is the body of an index's first frame.
 type head struct {
 	id       fileID

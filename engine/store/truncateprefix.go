@@ -6,6 +6,7 @@ import (
 	"math"
 
 	"dyno/engine/ids"
+	"dyno/internal/mutant"
 )
 
 // ErrStaged is returned for a truncation while there are entries that are not checkpointed.
@@ -49,6 +50,9 @@ func (l *Log) TruncateObsolete(offset ids.Offset, keep ids.LogIndex, newState fu
 		state = newState()
 	} else if state, err = l.stateOf(files[len(files)-1]); err != nil {
 		return 0, err
+	}
+	if mutant.EarlyView.On() {
+		l.opt.Shared.released(l, l.usesOf(files[:n]), why)
 	}
 	if n == len(files) {
 		s := files[n-1].sum

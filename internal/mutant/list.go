@@ -61,7 +61,7 @@ var (
 	ForgetFailed    = store.bug("forget-failed")    // the references of a checkpoint whose sync failed are ignored
 	ForgetClosed    = store.bug("forget-closed")    // the references of a closed log are ignored
 	CollectInLog    = store.bug("collect-in-log")   // Collect does not wait until the WAL has released a segment
-	EarlyView       = store.bug("early-view")       // files are dropped from the view before the checkpoint is durable
+	EarlyView       = store.bug("early-view")       // references are dropped before the checkpoint is durable
 	NoBound         = store.bug("no-bound")         // only Collect(true) frees the space of deleted batches
 	RepairAnyCopy   = store.bug("repair-any-copy")  // Repair accepts any data as the copy of a batch
 	RepairNoSync    = store.bug("repair-no-sync")   // Repair does not sync the data file
@@ -69,6 +69,7 @@ var (
 	HollowNoSync    = store.bug("hollow-no-sync")   // Hollow frees batches before its new index is durable
 
 	RewriteNoDirSync = store.bug("rewrite-no-dir-sync") // the name of a new index is not synced
+	OpenNoDirSync    = store.bug("open-no-dir-sync")    // Open trusts the name of a new index without a sync
 	KeepCheckpoints  = store.bug("keep-checkpoints")    // an index keeps all replaced checkpoints
 	KeepExpired      = store.bug("keep-expired")        // only whole files expire
 	NeverMerge       = store.bug("never-merge")         // the remains of old segments are never merged
@@ -217,7 +218,7 @@ var (
 	KeepGoroutine = kafka.bug("keep-goroutine") // each connection leaves a goroutine behind
 	KeepOpen      = datadir.bug("keep-open")    // WriteFile does not close its file
 	KeepFiles     = hosting.bug("keep-files")   // the files of a deleted replica stay
-	NoBudget = reclaim.bug("no-budget") // the offloader ignores the WAL's budget
+	NoBudget      = reclaim.bug("no-budget")    // the offloader ignores the WAL's budget
 )
 
 // These mutants only waste time or resources. The performance gate must detect them.
