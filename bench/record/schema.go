@@ -88,6 +88,7 @@ type Repetition struct {
 	Values  map[string]float64 `json:"values"`
 	// Series holds time series, keyed by Unit.Name. Each has one value per second of the workload, including the
 	// warm-up.
+	// If Values has series_step, each value covers that time instead.
 	Series map[string][]float64 `json:"series,omitempty"`
 	// Stages says where the requests of the timed window spent their time in the brokers, fastest band first.
 	Stages []StageBand `json:"stages,omitempty"`

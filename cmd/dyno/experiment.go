@@ -33,6 +33,9 @@ includes Apache Kafka if KAFKA_HOME is set, and says what it leaves out. Its fau
 slow-disk-follower, slow-disk-leader, slow-link-follower, slow-link-leader, one-way-link, broken-link, catch-up and
 catch-up-leader. --only takes a fault, a system (dyno or kafka), or both, as in kill/dyno.
 
+The experiment age takes an hour for each system, or the time of --duration, and 32 to 54 GB of disk. It includes Apache
+Kafka if KAFKA_HOME is set, unless you pass --only dyno.
+
 The command prints a table, the expected and the actual outcome, and the path of an HTML report. A missed
 expectation is a valid result, so the exit code is still 0.
 Exit codes: 0 success, 1 the data read back differs from the data written, 64 usage error, 69 could not run.`
@@ -40,6 +43,7 @@ Exit codes: 0 success, 1 the data read back differs from the data written, 64 us
 const experimentExamples = `  dyno experiment transport --quick           # a smoke test, in a minute
   dyno experiment batching --only headline    # only the key configurations, in about ten minutes
   dyno experiment recovery
+  dyno experiment age --only dyno --duration 2h   # three nodes in 512 MiB each, with restarts
   sudo dyno experiment disk --only ingest-1 --disk 20MB/s,3000iops,2ms   # producers on a slow network volume
   sudo dyno experiment faults --only slow-disk-leader/dyno --repetitions 1   # one fault, in 80 seconds
   dyno experiment sustained --only three-nodes                    # one scenario: dyno and Kafka, 10 minutes each
@@ -101,7 +105,7 @@ func newExperimentCommand() *cobra.Command {
 	f.IntVar(&cfg.Repetitions, "repetitions", 0,
 		"repetitions of the main configurations (default 3 to 10, depending on the experiment)")
 	f.DurationVar(&cfg.Duration, "duration", 0,
-		"for sustained, disk and faults: length of each load or fault (default 10s to 10m)")
+		"for sustained, age, disk and faults: length of each load or fault (default 10s to 1h)")
 	f.StringSliceVar(&cfg.With, "with", nil,
 		"for sustained and faults: directories of earlier results to include; only --only is then measured")
 	cfg.Dyno = make([]string, 1)

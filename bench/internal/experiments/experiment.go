@@ -31,7 +31,8 @@ type definition struct {
 
 // experiments contains all experiments by name.
 var experiments = map[string]definition{
-	"acks": acks, "batching": batching, "compaction": compaction, "disk": disk, "faults": faults, "fsync": fsync,
+	"acks": acks, "age": age, "batching": batching, "compaction": compaction, "disk": disk, "faults": faults,
+	"fsync":  fsync,
 	"groups": groups, "growth": growth, "idle": idle, "kafka": kafka, "latency-throughput": latencyThroughput,
 	"partitions": partitions, "raft-version": raftVersion, "recovery": recovery, "replication": replication,
 	"rwlock": rwlock, "security": security,

@@ -22,7 +22,7 @@ var sizes = map[string][3]int{
 	"partitions": {9, 4, 6}, "raft-version": {8, 8, 3}, "recovery": {4, 4, 6}, "replication": {14, 12, 7},
 	"rwlock": {140, 11, 4}, "transport": {10, 10, 6},
 	"security": {8, 8, 14}, "sustained": {36, 36, 37}, "compaction": {5, 5, 5}, "transactions": {3, 3, 3},
-	"disk": {54, 26, 42}, "faults": {20, 20, 22},
+	"disk": {54, 26, 42}, "faults": {20, 20, 22}, "age": {2, 2, 5},
 }
 
 // wantTargets lists the targets of the cluster experiments.

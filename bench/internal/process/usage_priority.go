@@ -52,6 +52,16 @@ func ReadUsage(pid int) (Usage, error) {
 	return u, err
 }
 
+// PeakRSS returns the largest resident memory that a process has had.
+func PeakRSS(pid int) (int64, error) {
+	p, err := procfs.NewProc(pid)
+	if err != nil {
+		return 0, err
+	}
+	status, err := p.NewStatus()
+	return int64(status.VmHWM), err
+}
+
 // cpuClock reads the CPU-time clock of a process, which covers all threads, including exited ones. /proc/pid/stat has
 // the same value, but its resolution is 10 ms rather than 1 ns. The clock ID is computed as the C library does in
 // clock_getcpuclockid(3).

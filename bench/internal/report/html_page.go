@@ -59,7 +59,7 @@ type section struct {
 // omitted.
 var sections = []func(*page) (section, error){
 	(*page).against, (*page).change, (*page).comparison, (*page).placement, (*page).settings, (*page).waits,
-	(*page).attribution,
+	(*page).attribution, (*page).age,
 	(*page).throughput, (*page).faults, (*page).load, (*page).stages, (*page).arms, (*page).rates, (*page).scaling,
 	(*page).latencyByThroughput, (*page).factors, (*page).disks, (*page).profile, (*page).measured,
 }

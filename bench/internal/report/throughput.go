@@ -61,7 +61,7 @@ func WriteChart(dir, name, path string) error {
 		}
 		names = append(names, conclusion.FamilyHeadline)
 	}
-	for _, c := range append(throughputCharts(run), faultCharts(run)...) {
+	for _, c := range slices.Concat(throughputCharts(run), faultCharts(run), ageCharts(run)) {
 		if name == "" || name == c.name {
 			c.plot.Text += fmt.Sprintf(" Result %s.", run.ID)
 			return writeSVG(path, c.plot.Document())

@@ -37,24 +37,34 @@ type faultCluster struct {
 	admin   *kgo.Client
 	cold    bool // a node has started since the last warm-up
 	rounds  int  // the number of measurements so far
+
+	wrappers [faultNodes][]string // words that precede the command of each node
+	flags    []string             // further flags of each node
 }
 
-// withFaultCluster starts the nodes in b.Dir and calls the work callback. It then kills the nodes, because their data
-// is no longer needed.
+// withFaultCluster is like the method run, for a cluster on a limited network if this machine can create one.
 func withFaultCluster(ctx context.Context, b *lab.CellEnv, kafka bool, work func(*faultCluster) error) (err error) {
-	b.Lab.Progress.Say(b.Name, "start", "")
-	port, release, err := process.ReservePorts(faultNodes)
-	if err != nil {
-		return err
-	}
-	defer release()
-	c := &faultCluster{env: b, kafka: kafka, port: port}
+	c := &faultCluster{env: b, kafka: kafka}
 	if limitednet.Check() == nil { // Otherwise the experiment has left out the faults that need the network.
 		if c.network, err = limitednet.Create(faultNodes+1, QuietLink); err != nil {
 			return err
 		}
 		defer func() { err = errors.Join(err, c.network.Close()) }()
 	}
+	return c.run(ctx, work)
+}
+
+// run starts the nodes in the repetition's directory and calls the work callback. It then kills the nodes, because
+// their data is no longer needed.
+func (c *faultCluster) run(ctx context.Context, work func(*faultCluster) error) error {
+	b := c.env
+	b.Lab.Progress.Say(b.Name, "start", "")
+	port, release, err := process.ReservePorts(faultNodes)
+	if err != nil {
+		return err
+	}
+	defer release()
+	c.port = port
 	if err := b.Lab.Disks.MountNodes(b.Dir, faultNodes); err != nil {
 		return err
 	}
@@ -128,7 +138,8 @@ func (c *faultCluster) start(i int) error {
 		argv = []string{c.env.Peers, "kafka", "serve", "--data", c.nodeDir(i),
 			"--controllers", strings.Join(controllers, ",")}
 	}
-	argv = slices.Concat(c.on(i), argv, []string{"--node-id", strconv.Itoa(i + 1), "--kafka", c.address(i, 0)})
+	argv = slices.Concat(c.on(i), c.wrappers[i], argv, c.flags,
+		[]string{"--node-id", strconv.Itoa(i + 1), "--kafka", c.address(i, 0)})
 	cmd := exec.Command(argv[0], argv[1:]...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL} // A frozen node ignores SIGTERM.
 	p, err := proc.Launch(fmt.Sprint("node ", i+1), cmd)
