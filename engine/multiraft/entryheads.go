@@ -24,7 +24,7 @@ type entryHead struct {
 
 const (
 	// entryHeadBytes is the memory overhead of one entryHead, in addition to its data.
-	entryHeadBytes = 72
+	entryHeadBytes = plainEntryBytes + 16
 	// tailRunBytes is the memory of one element of a runQueue.
 	tailRunBytes = 24
 )

@@ -61,7 +61,7 @@ func appendEach(l *groupLog, first, last, term uint64, kind raftpb.EntryType) {
 }
 
 func TestHeadsFollowTheLog(t *testing.T) {
-	l := openGroupLog(1, newLogReader(NewMemoryLog()), nil, &tailCache{max: 10 * (entryBytes + 1000)})
+	l := openGroupLog(1, newLogReader(NewMemoryLog()), nil, &tailCache{max: 10 * chargeOf(1000)})
 	l.headBytes = 8
 	appendEach(l, 1, 1, 1, raftpb.EntryConfChangeV2)
 	appendEach(l, 2, 15, 1, raftpb.EntryNormal)
@@ -83,7 +83,7 @@ func TestHeadsFollowTheLog(t *testing.T) {
 }
 
 func TestAppliedHeadsDisplaceNoHeads(t *testing.T) {
-	cache := &tailCache{max: 20 * (entryBytes + 1000)}
+	cache := &tailCache{max: 20 * chargeOf(1000)}
 	slow := openGroupLog(1, newLogReader(NewMemoryLog()), nil, cache)
 	busy := openGroupLog(2, newLogReader(NewMemoryLog()), nil, cache)
 	slow.headBytes, busy.headBytes = 100, 100
@@ -98,7 +98,7 @@ func TestAppliedHeadsDisplaceNoHeads(t *testing.T) {
 }
 
 func TestLeadersDisplaceFollowers(t *testing.T) {
-	cache := &tailCache{max: 20 * (entryBytes + 1000)}
+	cache := &tailCache{max: 20 * chargeOf(1000)}
 	leader := openGroupLog(1, newLogReader(NewMemoryLog()), nil, cache)
 	follower := openGroupLog(2, newLogReader(NewMemoryLog()), nil, cache)
 	leader.observe(0, true)

@@ -243,9 +243,11 @@ func (l *groupLog) wrap(op string, i ids.LogIndex, err error) error {
 }
 
 const (
+	// plainEntryBytes is about the memory of a raftpb.Entry.
+	plainEntryBytes = 56
 	// furtherEntryBytes is the memory of a cached entry beside its data: the raftpb.Entry, and the headers of the
 	// request or message, which stay in the read buffer with the data.
-	furtherEntryBytes = 104
+	furtherEntryBytes = plainEntryBytes + 48
 	// entryBytes applies to the first entry of an append. It includes the entryRun and the tailRun, and the unused
 	// capacity of their slices.
 	entryBytes = furtherEntryBytes + 112
@@ -258,6 +260,15 @@ func cachedBytes(entries []raftpb.Entry) int64 {
 		bytes += furtherEntryBytes + int64(len(entries[i].Data))
 	}
 	return bytes
+}
+
+// chargedBytes returns what the entries of one append count against the size of the cache. Most of the overhead of
+// large entries is free, so that a cache holds about its size in data. The memory exceeds the size by at most a
+// seventh.
+func chargedBytes(entries []raftpb.Entry) int64 {
+	memory := cachedBytes(entries)
+	plain := memory - (entryBytes - furtherEntryBytes) - int64(len(entries))*(furtherEntryBytes-plainEntryBytes)
+	return max(plain, memory-memory/8)
 }
 
 // evict drops the cached entries of the append with the sequence number seq, and of all earlier appends.

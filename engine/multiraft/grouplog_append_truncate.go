@@ -8,7 +8,6 @@ import (
 
 // Append implements replica.Log. The entries extend the log or replace its tail.
 func (l *groupLog) Append(entries []raftpb.Entry) {
-	bytes := cachedBytes(entries)
 	lo, end := ids.LogIndex(entries[0].Index), &entries[len(entries)-1]
 	l.mu.Lock()
 	if lo <= l.last {
@@ -19,8 +18,8 @@ func (l *groupLog) Append(entries []raftpb.Entry) {
 	l.runs = append(l.runs, entryRun{seq, l.tail.now, entries[:len(entries):len(entries)]})
 	l.last, l.lastTerm = ids.LogIndex(end.Index), ids.Term(end.Term)
 	l.mu.Unlock()
-	l.tail.held += bytes
-	l.tail.add(tailRun{l, seq, bytes})
+	l.tail.held += cachedBytes(entries)
+	l.tail.add(tailRun{l, seq, chargedBytes(entries)})
 }
 
 // dropFrom removes the cached entries with index lo or higher.

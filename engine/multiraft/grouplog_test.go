@@ -66,7 +66,7 @@ func TestGroupLog(t *testing.T) {
 		},
 	}
 	for name, open := range logs {
-		for _, tailBytes := range []int64{0, 2 * (entryBytes + 3), 1 << 20} {
+		for _, tailBytes := range []int64{0, 2 * chargeOf(3), 1 << 20} {
 			t.Run(fmt.Sprintf("%s, tail of %d bytes", name, tailBytes), func(t *testing.T) {
 				replicatest.RunLog(t, func(t *testing.T) replicatest.Disk {
 					return &viewDisk{t: t, log: open(t), tail: tailBytes}
@@ -78,7 +78,7 @@ func TestGroupLog(t *testing.T) {
 
 func TestTailKeepsTheNewestWithinItsBytes(t *testing.T) {
 	log := NewMemoryLog()
-	tl := &tailCache{max: 10 * (entryBytes + 100)}
+	tl := &tailCache{max: 10 * chargeOf(100)}
 	a, b := openGroupLog(1, newLogReader(log), nil, tl), openGroupLog(2, newLogReader(log), nil, tl)
 	for i := range 50 {
 		for _, l := range []*groupLog{a, b} {
@@ -127,7 +127,7 @@ func (c *coldSlice) Entries(lo, hi ids.LogIndex, _ int64) ([]wal.Record, error) 
 func TestReadGoesThroughMemoryLogAndCold(t *testing.T) {
 	log := NewMemoryLog()
 	cold := &coldSlice{}
-	m := single(t, log, func(c *Config) { c.TailBytes = 4 * (entryBytes + 8) })
+	m := single(t, log, func(c *Config) { c.TailBytes = 4 * chargeOf(8) })
 	sm := replicatest.NewMachine()
 	s := spec(1)
 	s.Cold = cold
