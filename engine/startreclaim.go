@@ -81,7 +81,7 @@ func (n *Node) startCleaner() {
 	n.cleaner = reclaim.NewCleaner(reclaim.CleanerConfig{
 		Scheduler: n.disk,
 		Sweeper:   n.sweeper, Every: every, StepBytes: min(partition.CompactedFileBytes, segmentBytes/2),
-		WALGrowth:  func() int64 { return max(0, budget-log.Size()) },
+		WALBytes:   func() (int64, int64) { return log.Size(), budget },
 		SpareBytes: n.compactionBytes,
 		Replicas:   n.replicas, Clock: n.raft, PieceBytes: int(min(pieceBytes, n.batchBytesMax()/4)), Logger: n.logger,
 		EntryBytesMax: int(n.batchBytesMax()), InflatedBytesMax: n.memory.Inflated,
@@ -181,7 +181,7 @@ func (n *Node) newOffloader() {
 	node := reclaimNode{n.life, n.dir, n.meta, n.cfg.WAL.SegmentBytes}
 	lowOnSpace := n.lowOnSpace()
 	n.sweeper = &reclaim.Sweeper{Replicas: n.replicas, Logger: n.logger, WAL: n.log, LowOnSpace: lowOnSpace,
-		Room: node.room, Reserve: n.reserve}
+		Room: node.room, Reserve: n.reserve, ObsoleteBytesMin: n.cfg.WAL.SegmentBytes / 4}
 	shares := n.cfg.WAL.SharedBatchBytes < n.cfg.WAL.SegmentBytes
 	n.offloader = reclaim.NewOffloader(reclaim.Config{
 		WAL: n.log, SegmentBytes: n.cfg.WAL.SegmentBytes, BudgetBytes: n.cfg.WAL.BudgetBytes, Replicas: n.replicas,

@@ -108,6 +108,13 @@ func (p *Partition) Reclaimable(storedBytes int64) (needed, other int64) {
 	return max(clean-garbage, 0), garbage + dirty
 }
 
+// Garbage returns the size of the superseded records that compaction has found but left in place. It is safe for
+// concurrent use.
+func (p *Partition) Garbage() int64 {
+	_, garbage, _ := p.sizes(0)
+	return garbage
+}
+
 func (p *Partition) sizes(storedBytes int64) (clean, garbage, dirty int64) {
 	p.mu.Lock()
 	g, start, dirty := p.generation, p.start, p.dirtyBytes

@@ -179,6 +179,7 @@ var (
 	StaleGeneration   = reclaim.bug("stale-generation")    // compaction deletes files without saving the state
 	NoCleaningReserve = reclaim.bug("no-cleaning-reserve") // the WAL holds nothing back for compaction
 	NeverMove         = reclaim.bug("never-move")          // records stay, however many hollow entries follow them
+	UnboundedPeak     = reclaim.bug("unbounded-peak")      // only the disk's size limits what compaction leaves
 	NoAdoption        = reclaim.bug("no-adoption")         // a full follower frees only what it knows to be obsolete
 	NoIndexBudget     = reclaim.bug("no-index-budget")     // only the WAL's size makes the offloader work
 	NoIndexThrottle   = reclaim.bug("no-index-throttle")   // producers add entries however far the offloader is behind

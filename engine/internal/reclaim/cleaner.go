@@ -30,8 +30,8 @@ type CleanerConfig struct {
 	Limits func() (keyBytes int64, bytesPerSecond float64)
 	// Room returns the free disk space.
 	Room func() int64
-	// WALGrowth returns how much of that space the WAL may yet take. It may be nil.
-	WALGrowth func() int64
+	// WALBytes returns the size and the budget of the WAL. If it is nil, only the disk's size bounds the garbage.
+	WALBytes func() (size, budget int64)
 	// SpareBytes returns how many more bytes the WAL accepts from its reserve, or math.MaxInt64 if the disk is not
 	// full. It may be nil.
 	SpareBytes func() int64

@@ -39,8 +39,9 @@ func TestCleanerIsBehindOnlyWithMuchGarbage(t *testing.T) {
 		{space{slack: 1000, other: 900}, 1, 10},
 		{space{slack: 1 << 40, other: 200 << 20}, -10, 0},
 		{space{slack: 1 << 40, needed: 10 << 30, other: 10 << 30}, -10, 0},
-		{space{slack: 1 << 40, needed: 10 << 30, other: 18 << 30}, 1, 10},
+		{space{slack: 1 << 40, needed: 10 << 30, other: 13 << 30}, 1, 10},
 	} {
+		c.margin = 256 << 20
 		if got := c.behind(); !(got >= c.least && got <= c.most) {
 			t.Errorf("%+v is %v behind", c, got)
 		}

@@ -19,6 +19,12 @@ type space struct {
 	recent int64
 	// each is an equal share of one allowance; see allowance.go.
 	each int64
+
+	// These fields serve the bound in cleanerbound.go.
+	walShare float64 // see Cleaner.walShare
+	inWAL    int64   // the bytes of the partitions that the WAL holds in any case
+	least    int64   // the uncleaned bytes that each partition may have, however small it is
+	margin   int64   // the part of other that does not count toward the bound
 }
 
 const (
@@ -29,8 +35,8 @@ const (
 	// The cleaner takes disk time from the producers once garbage and uncleaned records fill slackBehind of the slack,
 	// and takes the most from slackFullyBehind on.
 	slackBehind, slackFullyBehind = 0.5, 0.75
-	// The same holds for these multiples of the needed bytes, plus neededMargin for the sake of small logs.
-	neededBehind, neededFullyBehind, neededMargin = 1, 1.75, 256 << 20
+	// The same holds for these multiples of the needed bytes and the margin.
+	neededBehind, neededFullyBehind = 1, 1.25
 	// On a full disk, the garbage that justifies a rewrite is divided by fullDivisor. garbageShareMin limits the bytes
 	// that are written to free one byte.
 	fullDivisor, garbageShareMin = 4, 0.02
@@ -42,22 +48,26 @@ func (s space) behind() float64 {
 		return (float64(s.other)/float64(max(of, 1)) - from) / (to - from)
 	}
 	return max(between(s.slack, slackBehind, slackFullyBehind),
-		between(s.needed+neededMargin, neededBehind, neededFullyBehind))
+		between(s.needed+s.margin, neededBehind, neededFullyBehind))
 }
 
 func (c *Cleaner) measureSpace(compacted []*hosting.Replica) {
-	s, mayBeRecent := space{}, make([]int64, len(compacted))
+	s, mayBeRecent := space{walShare: c.walShare()}, make([]int64, len(compacted))
 	for i, r := range compacted {
 		needed, other := r.Reclaimable(r.Bytes())
 		s.needed, s.other, mayBeRecent[i] = s.needed+needed, s.other+other, min(other, r.Settings().SegmentBytes)
+		s.inWAL += int64(s.walShare * float64(r.HotBytes()))
 	}
 	if len(compacted) > 0 {
 		free := min(c.cfg.Room(), math.MaxInt64/2)
-		if s.slack = free; c.cfg.WALGrowth != nil {
-			s.slack -= c.cfg.WALGrowth()
+		if s.slack = free; c.cfg.WALBytes != nil {
+			size, budget := c.cfg.WALBytes()
+			s.slack -= max(budget-size, 0)
 		}
 		s.slack = max(s.slack, free/2, 0) + s.other
-		s.recent = fairShare(max(s.slack/allowanceDivisor, c.cfg.RecentBytesMin), mayBeRecent)
+		recent := min(s.slack/allowanceDivisor, c.recentBytesMax(&s))
+		s.recent = fairShare(max(recent, c.cfg.RecentBytesMin), mayBeRecent)
+		s.least, s.margin = c.cfg.RecentBytesMin/2/int64(len(compacted)), s.inWAL+2*c.cfg.RecentBytesMin
 		s.each = max(s.slack/allowanceDivisor/int64(len(compacted)), 1)
 	}
 	c.space = s
@@ -84,6 +94,7 @@ func (c *Cleaner) situation(r *hosting.Replica) *partition.Situation {
 	if s.slack > 4*s.needed { // the topic's ratio decides, however high it is
 		now.GarbageShareMax = 1
 	}
+	c.keepWithinBound(r, needed, now)
 	if full {
 		now.UncleanedBytesMax, now.GarbageShareMax = 1, min(now.GarbageShareMax, slackGarbage)/fullDivisor
 	}

@@ -22,15 +22,15 @@
 // partition from its start in steps of at most 32 MiB. A step rewrites a piece of 512 KiB in these cases:
 //
 //   - Superseded records (garbage) make up min.cleanable.dirty.ratio of the piece. A lack of disk space lowers that
-//     share, down to 2 %.
+//     share, down to 2 %. So does garbage that would exceed the bound in cleanerbound.go.
 //   - The piece has a value of a deleted key, or garbage that has waited for half of max.compaction.lag.ms.
 //   - The piece is checked for the first time, and has a tombstone, a transaction or a record without a key.
 //   - The piece is smaller than 128 KiB, and has garbage or can merge with a neighbour.
 //
 // For all other pieces, the step only notes the garbage. The leader appends the rewritten pieces to the Raft log. When
 // a replica applies the end of the step, it serves those offsets from the new pieces and frees the old batches. If the
-// disk has room, up to 48 MiB of old batches wait for the end of the round. A restart or a new leader repeats the
-// mapping of the keys and at most one step.
+// disk has room, old batches of up to 48 MiB or a twentieth of the live records wait for the end of the round. A
+// restart or a new leader repeats the mapping of the keys and at most one step.
 //
 // Raft needs a log without gaps, so a freed batch keeps a header of about 80 bytes until all older entries are gone.
 // If these headers take more space than the older records, a round rewrites those records, so that the headers can go.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -36,6 +37,9 @@ type Sweeper struct {
 	Room func() int64
 	// Reserve is like Retention.Reserve.
 	Reserve *Reserve
+	// ObsoleteBytesMin is the size of the obsolete entries that may wait beyond their obsoleteShare. If it is 0, only
+	// the disk's size limits them.
+	ObsoleteBytesMin int64
 
 	freed atomic.Int64
 
@@ -77,6 +81,8 @@ const (
 	hollowDivisor, urgentHollowDivisor, hollowGainMin = 4, 32, 8 << 10
 	hollowDamagedMax                                  = 16
 	hollowPartsMax                                    = 16
+	// boundHollowDivisor replaces hollowDivisor while a partition has more obsolete bytes than obsoleteBytesMax.
+	boundHollowDivisor = 16
 	// deferredBytesMax is how many obsolete bytes of a partition wait for the end of its round. By then their files can
 	// often be deleted, which saves reading the batches to make them hollow.
 	deferredBytesMax = 48 << 20
@@ -171,12 +177,13 @@ func (s *Sweeper) free(r *hosting.Replica, measure func() need) error {
 		return nil
 	}
 	var deferred int64
-	return s.freeFiles(r, n, func(o *partition.Obsolete, f *fileUse) bool {
+	allowed := s.obsoleteBytesMax(r)
+	wanted := func(o *partition.Obsolete, f *fileUse) bool {
 		gain := f.gain()
 		switch {
 		case gain < hollowGainMin:
 			return false
-		case n == needsAll:
+		case n == needsAll, gain > allowed && gain >= f.Bytes/boundHollowDivisor:
 			return true
 		case n == needsSpace:
 			return gain >= f.Bytes/urgentHollowDivisor
@@ -187,7 +194,25 @@ func (s *Sweeper) free(r *hosting.Replica, measure func() need) error {
 			return false
 		}
 		return f.worthFreeing() && (r.Files.IsSealed(f.First) || gain >= partition.CompactedFileBytes/hollowDivisor)
+	}
+	return s.freeFiles(r, n, func(o *partition.Obsolete, f *fileUse) bool {
+		if wanted(o, f) {
+			return true
+		}
+		allowed -= max(f.gain(), 0)
+		return false
 	})
+}
+
+// obsoleteBytesMax returns how many obsolete bytes the files of a replica may keep; see cleanerbound.go.
+func (s *Sweeper) obsoleteBytesMax(r *hosting.Replica) int64 {
+	if s.ObsoleteBytesMin == 0 || mutant.UnboundedPeak.On() {
+		return math.MaxInt64
+	}
+	needed, _ := r.Reclaimable(0)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return int64(obsoleteShare*float64(needed)) + s.ObsoleteBytesMin/int64(max(len(s.surveys), 1))
 }
 
 // Adopt makes the next sweep free the entries that are obsolete on the leader of a replica. A follower with a full disk
