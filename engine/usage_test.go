@@ -6,12 +6,14 @@ import (
 	"io"
 	"net"
 	"runtime"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"dyno/engine/internal/usage"
 	"dyno/wal/vfs"
 )
 
@@ -232,4 +234,26 @@ func checkOwners(t *testing.T, c *testCluster) {
 	if !isNear(owned, heap, 15) {
 		t.Error("the owners miss the heap by more than 15 %")
 	}
+}
+
+func TestOwnersAreShown(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		c := newTestCluster(t, 3)
+		c.topic("t", 100, 3)
+		replicas := c.nodes[2].Status().Usage.Heap.Of("replicas")
+		for page, want := range map[string]string{
+			"/":        usage.Ledger{replicas}.String(),
+			"/metrics": fmt.Sprint(`dyno_heap_owned_bytes{owner="replicas"} `, float64(replicas.Bytes)),
+			"/status":  `"owner": "wal_spares"`,
+		} {
+			if replicas.Bytes == 0 || !strings.Contains(c.page(1, page), want) {
+				t.Errorf("%s lacks %q", page, want)
+			}
+		}
+		for _, n := range c.nodes[0].admin.Health().Nodes {
+			if n.Usage == nil || n.Usage.Heap.Of("replicas") != replicas {
+				t.Errorf("node %d has reported %+v", n.Node, n.Usage)
+			}
+		}
+	})
 }
