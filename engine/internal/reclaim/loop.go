@@ -57,6 +57,7 @@ const (
 func StartLoop(o *Offloader, cfg LoopConfig) *Loop {
 	ctx, cancel := context.WithCancel(context.Background())
 	l := &Loop{cfg: cfg, offloader: o, cancel: cancel, done: make(chan struct{})}
+	o.cfg.Index.noteRunning(true)
 	go l.run(ctx)
 	return l
 }
@@ -76,7 +77,7 @@ func (l *Loop) run(ctx context.Context) {
 	l.offloader.inLoop = true
 	defer func() {
 		l.offloader.inLoop = false
-		l.offloader.cfg.Index.noteStopped()
+		l.offloader.cfg.Index.noteRunning(false)
 		_ = l.offloader.awaitCollect() // the next start tries again
 	}()
 	timer := time.NewTimer(l.cfg.Every)

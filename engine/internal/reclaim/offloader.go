@@ -219,8 +219,10 @@ func (o *Offloader) Round(ctx context.Context) error {
 		}
 		p := o.newPass(segments)
 		left -= len(p.segments)
+		movedBefore := o.cfg.WAL.Stats().Moved
 		released, err := o.empty(ctx, p)
-		progress = released && !o.failed && o.roundPinned == 0
+		rewritten := o.cfg.WAL.Stats().Moved - movedBefore // a rewritten entry keeps its memory
+		progress = released && !o.failed && rewritten < max(p.entries(), 1)
 		if err != nil || !released {
 			return errors.Join(collectErr, err)
 		}

@@ -102,9 +102,9 @@ func (b *IndexBudget) noteProgress(progress bool) {
 	}
 }
 
-func (b *IndexBudget) noteStopped() {
+func (b *IndexBudget) noteRunning(running bool) {
 	if b != nil {
-		b.stalled.Store(true)
+		b.stalled.Store(!running)
 	}
 }
 

@@ -349,6 +349,16 @@ func (p *pass) cutEarly() {
 	}
 }
 
+// entries returns the number of entries that were live in the segments when the pass began.
+func (p *pass) entries() (n int64) {
+	for _, seg := range p.segments {
+		for _, run := range seg.Runs {
+			n += int64(run.Last - run.First + 1)
+		}
+	}
+	return n
+}
+
 func (p *pass) lastSeq() uint64 { return p.segments[len(p.segments)-1].Seq }
 
 // inParallel calls do(i) for each i in [0, n), using at most the given number of goroutines, and waits for all calls.
