@@ -26,6 +26,8 @@ const (
 	visitPause = 5 * time.Second
 	// ageTimeout limits how long a node may take to stop, and to start and catch up.
 	ageTimeout = 5 * time.Minute
+	// ageLagMax is how far a node that has caught up may be behind. A slow machine must not end the run.
+	ageLagMax = 2 * time.Second
 )
 
 // ageRun is one measurement of an Age. One goroutine runs each lasting load, one goroutine takes the samples, and the
@@ -43,7 +45,8 @@ type ageRun struct {
 // Measure runs the load, and stores the time series and their growth. If a node exits or a load ends early, the
 // repetition keeps the series up to that moment.
 func (a Age) Measure(ctx context.Context, b *lab.CellEnv) (err error) {
-	r := &ageRun{Age: a, env: b, cluster: &faultCluster{env: b, kafka: a.Kafka}, found: b.Rep.Values}
+	r := &ageRun{Age: a, env: b, found: b.Rep.Values}
+	r.cluster = &faultCluster{env: b, kafka: a.Kafka, lagMax: ageLagMax}
 	if !a.Kafka {
 		if r.cluster.flags, err = process.SettingsArgs(b.Dir, a.dynoSettings()); err != nil {
 			return err

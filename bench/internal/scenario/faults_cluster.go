@@ -38,13 +38,14 @@ type faultCluster struct {
 	cold    bool // a node has started since the last warm-up
 	rounds  int  // the number of measurements so far
 
+	lagMax   time.Duration        // the time by which a replica that has caught up may be behind
 	wrappers [faultNodes][]string // words that precede the command of each node
 	flags    []string             // further flags of each node
 }
 
 // withFaultCluster is like the method run, for a cluster on a limited network if this machine can create one.
 func withFaultCluster(ctx context.Context, b *lab.CellEnv, kafka bool, work func(*faultCluster) error) (err error) {
-	c := &faultCluster{env: b, kafka: kafka}
+	c := &faultCluster{env: b, kafka: kafka, lagMax: lagMax}
 	if limitednet.Check() == nil { // Otherwise the experiment has left out the faults that need the network.
 		if c.network, err = limitednet.Create(faultNodes+1, QuietLink); err != nil {
 			return err

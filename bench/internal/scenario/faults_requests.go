@@ -19,7 +19,7 @@ import (
 const (
 	checkEvery   = 250 * time.Millisecond
 	checkTimeout = 5 * time.Second
-	// lagMax is the time by which a replica that has caught up may be behind.
+	// lagMax is faultCluster.lagMax in the measurement of a fault.
 	lagMax = 250 * time.Millisecond
 )
 
@@ -145,7 +145,7 @@ func (c *faultCluster) checkCaughtUp(ctx context.Context, topic string) error {
 		}
 	}
 	ends, err := kadm.NewClient(c.admin).ListEndOffsets(ctx, topic)
-	if err = errors.Join(err, ends.Error(), proc.Sleep(ctx, lagMax)); err != nil {
+	if err = errors.Join(err, ends.Error(), proc.Sleep(ctx, c.lagMax)); err != nil {
 		return fmt.Errorf("list the end offsets: %w", err)
 	}
 	ends.Each(func(end kadm.ListedOffset) {
