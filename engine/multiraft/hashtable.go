@@ -84,6 +84,12 @@ func (s *shards[T]) remove(hash uint64, v *T) {
 			t.put(e)
 		}
 	}
+	for i := 0; t.n == 0 && i < len(s); i++ { // all empty shards share one table
+		if other := s[i].Load(); other.n == 0 {
+			t = other
+			break
+		}
+	}
 	p.Store(t)
 }
 
