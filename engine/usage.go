@@ -19,7 +19,7 @@ import (
 // real heap and the real files, and fails if a cost below is out of date.
 
 // nodeBytes is the heap of a node without topics and clients, and peerBytes is the heap for each other node.
-const nodeBytes, peerBytes = 540 << 10, 150 << 10
+const nodeBytes, peerBytes = 600 << 10, 120 << 10
 
 // requestIDBytes is the heap with which the metadata recognizes the retry of one recent request.
 const requestIDBytes = 53
@@ -56,6 +56,7 @@ func (n *Node) heapOwners(log wal.Usage, files storeUsage) (l usage.Ledger) {
 	l.Add("requests", front.BytesInFlight, b.Requests)
 	l.Add("fetches", front.FetchBytesInFlight+front.FetchSessionBytes, b.Fetches+b.Fetches/8)
 	l.Add("peer_queues", n.peerQueueBytes(), b.PeerQueues)
+	l.Add("peer_reads", n.peerReadBytes(), 0)
 	l.Add("wal_writes", log.FrameBytes, 0)
 	l.Add("segment_copy", log.ImageBytes, 0)
 	l.Add("compaction_keys", n.cleaner.KeyBytes(), b.Keys)
@@ -104,6 +105,17 @@ func (n *Node) peerQueueBytes() (bytes int64) {
 		}
 	}
 	return bytes
+}
+
+// peerReadBytes returns the read buffers of the TCP transport. gRPC keeps its buffers in pools.
+func (n *Node) peerReadBytes() int64 {
+	if n.peers == nil {
+		return 0
+	}
+	if t, ok := n.peers.Transport.(interface{ ReadBufferBytes() int64 }); ok {
+		return t.ReadBufferBytes()
+	}
+	return 0
 }
 
 func (n *Node) diskOwners(log wal.Usage, files storeUsage) (l usage.Ledger) {

@@ -20,8 +20,9 @@ type inbound struct {
 	slab  slab
 	dec   decoder
 
-	stopped atomic.Bool   // set when the connection is replaced; stops delivery
-	done    chan struct{} // closed when the reader has delivered its last frame
+	slabBytes atomic.Int64  // the size of the slab's buffers during the current read
+	stopped   atomic.Bool   // set when the connection is replaced; stops delivery
+	done      chan struct{} // closed when the reader has delivered its last frame
 }
 
 // route identifies one traffic class from one peer. Each route has at most one active connection.
@@ -125,7 +126,11 @@ func (in *inbound) read() error {
 		if ok, err := in.deliver(); !ok {
 			return err
 		}
-		n, err := in.nc.Read(in.slab.space())
+		space := in.slab.space()
+		if size := int64(len(in.slab.buf) + len(in.slab.big)); size != in.slabBytes.Load() {
+			in.slabBytes.Store(size)
+		}
+		n, err := in.nc.Read(space)
 		if n > 0 {
 			in.slab.filled(n)
 			in.t.count.reads.Add(1)

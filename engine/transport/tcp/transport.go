@@ -113,6 +113,16 @@ func (t *Transport) TrimMemory() {
 	}
 }
 
+// ReadBufferBytes returns the size of the buffers into which the accepted connections read.
+func (t *Transport) ReadBufferBytes() (bytes int64) {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	for _, in := range t.inbounds {
+		bytes += in.slabBytes.Load()
+	}
+	return bytes
+}
+
 // addPeer returns the peer with the given id, creating it if necessary. It returns nil after Close.
 func (t *Transport) addPeer(id ids.NodeID) *peer {
 	t.mu.Lock()
