@@ -24,7 +24,7 @@ type AgeConfig struct {
 	// Restarts, if true, restarts a node in most epochs. In a cluster, node 1 keeps running, because a restart would
 	// hide what it has leaked.
 	Restarts bool
-	Epochs   int // the number of samples; at least 6
+	Epochs   int // the number of samples; at least 3
 }
 
 // ageRuns lists the runs that consecutive seeds take in turn.
@@ -95,7 +95,7 @@ type ageRun struct {
 	census  census
 	samples []sample // one for each epoch
 	current sample   // of the epoch that is running
-	rests   []sample // the idle work after the first epoch, and after the last epoch
+	rests   []sample // the idle work after a quarter of the epochs, and after the last epoch
 	// fullest is the moment at which a disk was closest to its bound, or furthest beyond it.
 	fullest diskUse
 }
@@ -206,7 +206,7 @@ func (r *ageRun) runEpoch(ctx context.Context) error {
 	r.measureState(&s)
 	err := r.measureRestarts(ctx, &s)
 	r.samples = append(r.samples, s)
-	if len(r.samples) == 1 || len(r.samples) == r.cfg.Epochs {
+	if len(r.samples) == (r.cfg.Epochs+2)/4 || len(r.samples) == r.cfg.Epochs {
 		r.rests = append(r.rests, sample{stored: s.stored, idle: r.measureIdleWork(ctx)})
 	}
 	return err

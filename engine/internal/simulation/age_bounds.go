@@ -74,9 +74,8 @@ func (r *ageRun) figures() []figure {
 		{property: diskLevel, name: "disk bytes", number: func(s *sample) int64 { return s.diskBytes },
 			total: allowance{10, r.scale.segmentBytes, 2 * r.scale.segmentBytes}},
 	}
-	// The two rests differ in age by a factor of about ten.
 	idle := workFigures(idleLevel, "while idle", func(s *sample) *work { return &s.idle },
-		allowance{percent: 50, slack: 100}, allowance{percent: 50, slack: 16 << 10})
+		allowance{percent: 25, slack: 100}, allowance{percent: 25, slack: 16 << 10})
 	return slices.Concat(list, idle,
 		workFigures(workLevel, "per 1,000 records", func(s *sample) *work { return &s.busy }, busyWork, busyWork),
 		r.restartFigures("after a power cut", func(s *sample) *restart { return &s.afterCut }),
@@ -177,8 +176,7 @@ func (r *ageRun) checkFigure(f figure) error {
 	if f.eachSite != nil {
 		for _, site := range slices.Sorted(maps.Keys(f.sites(last))) {
 			rise := r.describeRise(samples, func(s *sample) int64 { return f.sites(s)[site] }, *f.eachSite)
-			// Each of the 256 shards of a hash table of package multiraft keeps a table after its first use.
-			if rise != "" && !strings.Contains(site, "(hashtable.go:") {
+			if rise != "" {
 				found = append(found, fmt.Sprintf("%s of %s %s", f.name, site, rise))
 			}
 		}

@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"strings"
 	"sync/atomic"
 
 	"dyno/wal/vfs"
@@ -32,11 +33,17 @@ type meteredFS struct {
 	m *diskMeter
 }
 
-func (d *meteredFS) Create(name string) (vfs.File, error) { return d.opened(d.FS.Create(name)) }
-func (d *meteredFS) Open(name string) (vfs.File, error)   { return d.opened(d.FS.Open(name)) }
+// note counts a call, and returns a copy of a name. The disk keeps the name, whose memory must not count as the node's.
+func (d *meteredFS) note(name string) string {
+	d.m.calls.Add(1)
+	return strings.Clone(name)
+}
+
+func (d *meteredFS) Create(name string) (vfs.File, error) { return d.opened(d.FS.Create(d.note(name))) }
+func (d *meteredFS) Open(name string) (vfs.File, error)   { return d.opened(d.FS.Open(d.note(name))) }
 
 func (d *meteredFS) opened(f vfs.File, err error) (vfs.File, error) {
-	if d.m.calls.Add(1); err != nil {
+	if err != nil {
 		return nil, err
 	}
 	d.m.open.Add(1)
@@ -50,11 +57,12 @@ func (d *meteredFS) List(dir string) ([]string, error) {
 	return names, err
 }
 
-func (d *meteredFS) Stat(name string) (int64, error) { d.m.calls.Add(1); return d.FS.Stat(name) }
-func (d *meteredFS) Remove(name string) error        { d.m.calls.Add(1); return d.FS.Remove(name) }
-func (d *meteredFS) RemoveAll(name string) error     { d.m.calls.Add(1); return d.FS.RemoveAll(name) }
-func (d *meteredFS) Rename(from, to string) error    { d.m.calls.Add(1); return d.FS.Rename(from, to) }
-func (d *meteredFS) SyncDir(dir string) error        { d.m.calls.Add(1); return d.FS.SyncDir(dir) }
+func (d *meteredFS) Stat(name string) (int64, error) { return d.FS.Stat(d.note(name)) }
+func (d *meteredFS) Remove(name string) error        { return d.FS.Remove(d.note(name)) }
+func (d *meteredFS) RemoveAll(name string) error     { return d.FS.RemoveAll(d.note(name)) }
+func (d *meteredFS) MkdirAll(dir string) error       { return d.FS.MkdirAll(d.note(dir)) }
+func (d *meteredFS) Rename(from, to string) error    { return d.FS.Rename(d.note(from), d.note(to)) }
+func (d *meteredFS) SyncDir(dir string) error        { return d.FS.SyncDir(d.note(dir)) }
 
 type meteredFile struct {
 	vfs.File

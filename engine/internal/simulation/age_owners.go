@@ -16,7 +16,8 @@ func (r *ageRun) checkOwners(ctx context.Context) {
 	_, running := r.census.live()
 	for _, n := range r.c.founders {
 		usage, used := n.running().Status().Usage, n.usedBytes()
-		owned, owners = owned+usage.Heap.Sum(), append(owners, fmt.Sprint(usage.Heap))
+		owned += usage.Heap.Sum() - usage.Heap.Of("compaction_cache").Bytes // that cache belongs to the process
+		owners = append(owners, fmt.Sprint(usage.Heap))
 		r.checkSum(diskOwned, usage.Disk.Sum(), used, 2, fmt.Sprintf("node %d reports %v", n.id, usage.Disk))
 	}
 	for _, n := range r.c.founders {

@@ -43,7 +43,7 @@
 // Age is a second kind of run. One node or three run a workload of package aging, with sizes that are scaled down so
 // that thousands of WAL segments and retention periods pass. Replicas move, and nodes stop or lose power. After each
 // epoch of about a minute, the run measures the heap, the goroutines, the files, the work per record, and the cost of a
-// start from copies of the disks. It measures idle work after the first and the last epoch. Each figure must level off,
+// start from copies of the disks. It measures idle work after an early and the last epoch. Each figure must level off,
 // or rise only as far as the kept records justify. The owners that the nodes report must add up to their heap and their
 // files, and no acknowledged record may be lost. age_bounds.go has the bounds.
 //
