@@ -191,9 +191,9 @@ sim: ## simulate clusters under faults with SEEDS (1000) seeds, or with one seed
 	status=$$?; wait $$! || status=1; $(if $(SEED),cat,grep -v -e '^=== RUN' -e ' --- PASS' -e ' steps. faults ') .cache/sim-raft.txt; exit $$status
 
 .PHONY: age
-age: ## check that the resources of nodes level off as they age, with SEEDS (200) seeds; SEED=n prints the figures of one
+age: ## check that the resources of nodes level off as they age, with SEEDS (200) seeds; SEED=n prints the figures of one; KINDS selects workloads
 	$(SEEDED)
-	$(if $(SEED),DYNO_SIM_SEED=$(SEED),DYNO_SIM_SEEDS=$(SEEDS)) DYNO_SIM_DIR="$(CURDIR)/bin" $(GO) test -vet=off -count 1 -timeout 12h -v -tags "seeded $(SIMTAGS)" $(OVERLAY) -run 'TestAge$$' $(SIMULATED)
+	$(if $(SEED),DYNO_SIM_SEED=$(SEED),DYNO_SIM_SEEDS=$(SEEDS)) DYNO_AGE_KINDS='$(KINDS)' DYNO_SIM_DIR="$(CURDIR)/bin" $(GO) test -vet=off -count 1 -timeout 12h -v -tags "seeded $(SIMTAGS)" $(OVERLAY) -run 'TestAge$$' $(SIMULATED)
 
 ##@ Checks that run each night
 

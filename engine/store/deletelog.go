@@ -6,6 +6,7 @@ import (
 	"path"
 	"syscall"
 
+	"dyno/internal/mutant"
 	"dyno/wal/vfs"
 )
 
@@ -25,7 +26,7 @@ const removedName = "REMOVED"
 // Remove durably deletes the log in dir, which must not be open. It returns nil if the log does not exist.
 func Remove(f vfs.FS, dir string) error {
 	names, err := f.List(dir)
-	if errors.Is(err, fs.ErrNotExist) {
+	if errors.Is(err, fs.ErrNotExist) || mutant.KeepFiles.On() {
 		return nil
 	}
 	if err != nil {

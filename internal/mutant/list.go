@@ -218,7 +218,7 @@ var (
 	KeepEnded     = txn.bug("keep-ended")       // an ended transaction stays in the list of open transactions
 	KeepGoroutine = kafka.bug("keep-goroutine") // each connection leaves a goroutine behind
 	KeepOpen      = datadir.bug("keep-open")    // WriteFile does not close its file
-	KeepFiles     = hosting.bug("keep-files")   // the files of a deleted replica stay
+	KeepFiles     = store.bug("keep-files")     // the files of a deleted replica stay
 	NoBudget      = reclaim.bug("no-budget")    // the offloader ignores the WAL's budget
 )
 

@@ -13,7 +13,6 @@ import (
 	"dyno/engine/store"
 	"dyno/internal/indexcache"
 	"dyno/internal/iosched"
-	"dyno/internal/mutant"
 	"dyno/wal"
 	"dyno/wal/vfs"
 )
@@ -108,9 +107,6 @@ func (s *Storage) fileBytes(settings *partition.Settings) int64 {
 
 // RemoveFiles deletes the files of a partition that is not open.
 func (s *Storage) RemoveFiles(t ids.TopicID, p ids.Partition) error {
-	if mutant.KeepFiles.On() {
-		return nil
-	}
 	return s.Shared.Remove(vfs.Scheduled(s.FS, s.Scheduler, iosched.Reclaim), s.PartitionDir(t, p))
 }
 

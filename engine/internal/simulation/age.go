@@ -24,7 +24,8 @@ type AgeConfig struct {
 	// Restarts, if true, restarts a node in most epochs. In a cluster, node 1 keeps running, because a restart would
 	// hide what it has leaked.
 	Restarts bool
-	Epochs   int // the number of samples; at least 3
+	FastDisk bool // if true, the kind aging.Saturating gets a disk without limits
+	Epochs   int  // the number of samples; at least 3
 }
 
 // ageRuns lists the runs that consecutive seeds take in turn.
@@ -107,6 +108,9 @@ func Age(cfg AgeConfig) *Result {
 	seedRuntime(cfg.Seed + 1)
 	runtime.MemProfileRate = 1
 	r := &ageRun{cfg: cfg, scale: scaleOf(cfg.Kind), t: newTrace(), rng: rand.New(rand.NewPCG(cfg.Seed, 30))}
+	if cfg.FastDisk {
+		r.scale.disk = nil
+	}
 	r.plan = aging.Generate(cfg.Kind, cfg.Seed, cfg.Nodes)
 	switch err := r.play(context.Background()); {
 	case errors.Is(err, aging.ErrLost):

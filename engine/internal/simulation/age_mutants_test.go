@@ -13,15 +13,16 @@ import (
 
 // TestMutantsOfAge checks that each property of Age detects a mutant, in a run that keeps it without the mutant.
 func TestMutantsOfAge(t *testing.T) {
-	visiting := AgeConfig{Kind: aging.Visiting, Nodes: 1, Epochs: 6}
 	for cfg, mutants := range map[AgeConfig]map[string][]property{
-		visiting: {
+		{Kind: aging.Visiting, Nodes: 1, Epochs: 6}: {
 			"keep-ended":     {heapLevel, idleLevel, workLevel},
 			"keep-goroutine": {goroutinesLevel},
 			"keep-open":      {openFilesLevel},
-			"keep-files":     {filesLevel},
+			"leak":           {heapOwned},
 			"no-budget":      {diskLevel, restartMemory, restartReads},
 		},
+		{Kind: aging.Saturating, Nodes: 1, Epochs: 3, FastDisk: true}: {"no-budget": {diskBound}},
+		{Kind: aging.Steady, Nodes: 1, Epochs: 4}:                     {"keep-files": {filesLevel, diskOwned}},
 	} {
 		run := func(name, scenario string, properties []property) {
 			t.Run(string(cfg.Kind)+"/"+name, func(t *testing.T) {

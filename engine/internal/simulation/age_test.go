@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// TestAge runs each seed of Age in its own process. The variables are those of TestSim.
+// TestAge runs each seed of Age in its own process. The variables are those of TestSim. DYNO_AGE_KINDS, if set,
+// lists the kinds of workloads whose seeds run.
 func TestAge(t *testing.T) {
 	if !seeded {
 		t.Skip("needs the patched runtime: run make age")
@@ -18,6 +19,9 @@ func TestAge(t *testing.T) {
 	}
 	inParallel(len(failed), func(i int) {
 		cfg := AgeConfigOf(uint64(from + i))
+		if kinds := os.Getenv("DYNO_AGE_KINDS"); kinds != "" && !strings.Contains(kinds, string(cfg.Kind)) {
+			return
+		}
 		r := replay(t, job{Config: Config{Seed: cfg.Seed}, Age: &cfg, NoTrace: len(failed) > 1})
 		t.Logf("%+v: %08x", cfg, r.Hash)
 		if failed[i] = len(r.Violations) > 0; failed[i] {
