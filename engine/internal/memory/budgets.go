@@ -25,7 +25,7 @@ const (
 	// sortsMax is how many segments are sorted at a time: one in idle time, and one to free space.
 	sortsMax = 2
 	// walIndexMax limits the entries in the WAL on any machine, because a start replays each of them.
-	walIndexMax = 128 << 20
+	walIndexMax = 96 << 20
 	unbounded   = math.MaxInt64
 )
 
