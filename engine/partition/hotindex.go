@@ -254,7 +254,7 @@ func (x *hotIndex) cut(start ids.Offset) {
 // from returns a copy of the chunk without its first k batches.
 func (c *hotChunk) from(k int) *hotChunk {
 	z, before := c.batches[k], c.batches[k-1].end
-	slots := min(cap(c.batches), 2*(len(c.batches)-k)) // a partition that has become quiet keeps no large chunk
+	slots := min(cap(c.batches), 4*len(c.batches)) // a partition that has become quiet keeps no large chunk
 	d := &hotChunk{offset: c.offset + ids.Offset(z.offset), index: c.index + ids.LogIndex(z.index),
 		before: c.before + int64(before), maxMS: math.MinInt64, batches: make([]hotBatch, 0, slots)}
 	for i, b := range c.batches[k:] {
