@@ -22,7 +22,9 @@ type writer struct {
 	open       []vfs.File
 	created    []*file // files created since the checkpoint
 	build      builder
-	added      segmentUses // the references that were staged since the checkpoint
+	own        segmentUses // the references that were staged in the current file
+	earlier    segmentUses // the references that were staged in the filled files
+	resumed    *file       // the current file as of the checkpoint; nil if the file is new
 	bufs       [][]byte    // buffered batches, to be written to the data file at logPos
 	bufBytes   int64
 	logPos     int64
@@ -199,7 +201,7 @@ func (w *writer) endFrame() {
 func (w *writer) addFrame(sp span, body []byte, last ids.Term) {
 	sp.pos, sp.length = w.frame(sp.kind(), body)
 	w.f.add(&sp, last)
-	w.added.add(sp.segment, sp.bytes)
+	w.own.add(sp.segment, sp.bytes)
 	if w.whole {
 		w.local = addLocal(w.local, &sp)
 	}
@@ -215,6 +217,9 @@ func (w *writer) frame(kind byte, body []byte) (pos, length int64) {
 	w.idxBuf = appendFrame(w.idxBuf, kind, pos, w.durable, body)
 	return pos, w.indexEnd() - pos
 }
+
+// added returns the references that were staged since the checkpoint.
+func (w *writer) added() segmentUses { return append(w.earlier, w.own...) }
 
 // indexEnd returns the size of the current index, including the buffered frames.
 func (w *writer) indexEnd() int64 { return w.f.idxBytes + int64(len(w.idxBuf)) }
@@ -287,7 +292,7 @@ func (l *Log) discard(cause error) error {
 			cutFile(l.fs, tail.key.path+logSuffix, tail.sum.logBytes))
 	}
 	if err != nil {
-		return l.fail(fmt.Errorf("%w; rollback failed: %w", cause, err), w.added)
+		return l.fail(fmt.Errorf("%w; rollback failed: %w", cause, err), w.added())
 	}
 	return cause
 }

@@ -102,7 +102,7 @@ func (l *Log) beginCommit(files []*file, state []byte) ([]*file, error) {
 
 // endCommit syncs the checkpoint record, and makes the checkpoint visible.
 func (l *Log) endCommit(files []*file) error {
-	f, added := l.w.f, l.w.added
+	f, added := l.w.f, l.w.added()
 	if err := l.closeWriter(l.w.idx.Datasync()); err != nil {
 		return err
 	}
@@ -116,7 +116,7 @@ func (l *Log) closeWriter(err error) error {
 	w := l.w
 	l.w = nil
 	if err = cmp.Or(err, w.close()); err != nil {
-		return l.fail(fmt.Errorf("checkpoint of %s failed: %w", l.opt.Dir, err), w.added)
+		return l.fail(fmt.Errorf("checkpoint of %s failed: %w", l.opt.Dir, err), w.added())
 	}
 	return nil
 }

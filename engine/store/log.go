@@ -58,12 +58,13 @@ type view struct {
 // file describes a data file and its index file as of a checkpoint. It is immutable, so each checkpoint creates a new
 // value for the log's last file.
 type file struct {
-	id       fileID // where the file's entries begin
-	name     fileID // is before id if the first entries were dropped; has no term
-	format   indexFormat
-	key      *fileKey
-	sum      summary
-	idxBytes int64 // the size of the index, which is the position of its next frame
+	id        fileID // where the file's entries begin
+	name      fileID // is before id if the first entries were dropped; has no term
+	format    indexFormat
+	key       *fileKey
+	sum       summary
+	idxBytes  int64 // the size of the index, which is the position of its next frame
+	sealBytes int64 // the size of the seal frame; 0 in the last file
 
 	// These fields are set only for the last file. kAt and kLen are the position and length of the last checkpoint.
 	blocks    []block

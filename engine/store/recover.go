@@ -2,6 +2,7 @@ package store
 
 import (
 	"cmp"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -253,7 +254,10 @@ func (l *Log) readSealed(f *file) (segmentUses, error) {
 		return nil, &CorruptError{File: f.indexName(), What: "invalid head frame"}
 	}
 	f.begin(first)
-	last, err := readSeal(reader{idx: h.idx}, f.indexName(), f.idxBytes)
+	if f.sealBytes, err = readSealBytes(f, reader{idx: h.idx}); err != nil {
+		return nil, err
+	}
+	last, err := readSeal(f, reader{idx: h.idx})
 	if err != nil {
 		return nil, err
 	}
@@ -270,28 +274,36 @@ func (l *Log) readSealed(f *file) (segmentUses, error) {
 	return last.uses, nil
 }
 
-// readSeal reads the last frame of a full index file.
-func readSeal(h reader, name string, size int64) (seal, error) {
+// readSealBytes returns the size of the seal frame, which the last bytes of a full index hold.
+func readSealBytes(f *file, h reader) (int64, error) {
 	var foot [8]byte
+	size := f.idxBytes
 	if size < frameHeaderBytes {
-		return seal{}, &CorruptError{File: name, Pos: size, What: "seal frame is missing"}
+		return 0, &CorruptError{File: f.indexName(), Pos: size, What: "seal frame is missing"}
 	}
 	if _, err := h.idx.ReadAt(foot[:], size-8); err != nil {
-		return seal{}, readError(name, size-8, "seal", err)
+		return 0, readError(f.indexName(), size-8, "seal", err)
 	}
-	d := fieldReader{b: foot[:]}
-	length := d.u64()
+	length := binary.BigEndian.Uint64(foot[:])
 	if length < frameHeaderBytes || length > uint64(size) {
-		return seal{}, &CorruptError{File: name, Pos: size - 8, What: "seal frame is missing"}
+		return 0, &CorruptError{File: f.indexName(), Pos: size - 8, What: "seal frame is missing"}
 	}
-	at := size - int64(length)
-	fr, err := frameAt(h.idx, at, int64(length))
-	if err != nil {
-		return seal{}, readError(name, at, "seal", err)
+	return int64(length), nil
+}
+
+// readSeal reads the last frame of a full index file.
+func readSeal(f *file, h reader) (seal, error) {
+	at, b := f.idxBytes-f.sealBytes, make([]byte, f.sealBytes)
+	if n, err := h.idx.ReadAt(b, at); n < len(b) {
+		return seal{}, readError(f.indexName(), at, "seal", err)
+	}
+	fr, ok := parseFrame(b, at)
+	if !ok {
+		return seal{}, readError(f.indexName(), at, "seal", errFrame)
 	}
 	s, ok := parseSeal(fr.body)
-	if !ok || fr.kind != kindSeal || fr.end() != size {
-		return seal{}, &CorruptError{File: name, Pos: at, What: "invalid seal frame"}
+	if !ok || fr.kind != kindSeal || fr.end() != f.idxBytes {
+		return seal{}, &CorruptError{File: f.indexName(), Pos: at, What: "invalid seal frame"}
 	}
 	return s, nil
 }

@@ -97,7 +97,7 @@ func (w *rewriter) endIndex() error {
 	out.endFrame()
 	out.f.sum.runs = w.runs()
 	if !last.isTail() {
-		out.frame(kindSeal, seal{out.f.sum, out.added}.body())
+		_, out.f.sealBytes = out.frame(kindSeal, seal{out.f.sum, out.own}.body())
 		return out.write()
 	}
 	state, err := w.l.stateOf(last)

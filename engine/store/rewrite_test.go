@@ -399,8 +399,9 @@ func TestMergeSkipsDamagedBatch(t *testing.T) {
 func TestUnreadableReferencesAreRecounted(t *testing.T) {
 	n := newSharedNode(t, 2)
 	n.fill(4, 25_000)
-	first := n.logs[0].view.Load().files[0]
-	n.flip(first.indexName(), first.idxBytes-20)
+	files := n.logs[0].view.Load().files
+	spanning := files[slices.IndexFunc(files, func(f *file) bool { return f.sum.segments.lo < f.sum.segments.hi })]
+	n.flip(spanning.indexName(), spanning.idxBytes-20)
 	n.expire(0, 1)
 	n.expire(1, 0.5)
 	n.must(errors.Join(n.collect(false), n.check(0, 1), n.checkTotals()))

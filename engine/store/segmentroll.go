@@ -13,7 +13,8 @@ func (l *Log) ensureWriter(id fileID) error {
 	if tail == nil {
 		return l.createFile(&writer{}, id)
 	}
-	w := &writer{f: *tail, durable: tail.idxBytes, logPos: tail.sum.logBytes, logStart: tail.sum.logBytes}
+	w := &writer{f: *tail, resumed: tail, durable: tail.idxBytes}
+	w.logPos, w.logStart = tail.sum.logBytes, tail.sum.logBytes
 	w.f.sum.runs = slices.Clip(w.f.sum.runs)
 	w.f.blocks = slices.Clone(w.f.blocks) // appends modify the last block
 	w.firstMS = tail.sum.firstMS
@@ -82,24 +83,32 @@ func (l *Log) roll() error {
 	if err != nil {
 		return err
 	}
-	w.frame(kindSeal, seal{w.f.sum, uses}.body())
+	_, w.f.sealBytes = w.frame(kindSeal, seal{w.f.sum, uses}.body())
 	if err := w.write(); err != nil {
 		return err
 	}
 	full := w.f
 	full.markSealed()
 	w.filled = append(w.filled, &full)
+	w.earlier, w.own, w.resumed = w.added(), w.own[:0], nil
 	return l.createFile(w, fileID{first: full.sum.last + 1, prevTerm: full.sum.lastTerm, base: full.sum.end})
 }
 
 // readUses returns the references of the current file, including the staged references.
 func (w *writer) readUses() (segmentUses, error) {
 	w.endFrame()
-	if w.f.sum.sharedBytes == 0 {
-		return nil, nil
+	if w.resumed == nil {
+		return w.own, nil
 	}
-	if err := w.write(); err != nil {
-		return nil, err
+	uses, ok := w.resumed.sum.onlyUse()
+	if !ok {
+		var err error
+		if uses, err = usesInBlocks(w.resumed, reader{idx: w.idx}); err != nil {
+			return nil, err
+		}
 	}
-	return usesInBlocks(&w.f, reader{idx: w.idx})
+	for _, u := range w.own {
+		uses.add(u.segment, u.bytes)
+	}
+	return uses, nil
 }

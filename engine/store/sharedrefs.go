@@ -123,7 +123,8 @@ type readUses struct {
 func (l *Log) usesOf(files []*file) readUses {
 	var all segmentUses
 	for _, f := range files {
-		if f.sum.sharedBytes == 0 {
+		if own, ok := f.sum.onlyUse(); ok {
+			all = append(all, own...)
 			continue
 		}
 		var own segmentUses
@@ -132,7 +133,7 @@ func (l *Log) usesOf(files []*file) readUses {
 				own, err = usesInBlocks(f, h)
 				return err
 			}
-			s, err := readSeal(h, f.indexName(), f.idxBytes)
+			s, err := readSeal(f, h)
 			own = s.uses
 			return err
 		})
@@ -142,6 +143,15 @@ func (l *Log) usesOf(files []*file) readUses {
 		all = append(all, own...)
 	}
 	return readUses{list: all, known: true}
+}
+
+// onlyUse returns the references of a file that refers to at most one segment, and false for any other file.
+func (s *summary) onlyUse() (uses segmentUses, ok bool) {
+	if s.segments.lo != s.segments.hi {
+		return nil, false
+	}
+	uses.add(s.segments.lo, s.sharedBytes)
+	return uses, true
 }
 
 // usesInBlocks reads the references of a log's last file.
