@@ -96,7 +96,7 @@ func Generate(kind Kind, seed uint64, nodes int) Plan {
 			Records: 1, ValueBytes: between(10, 40), Visited: true})
 	case Tiny:
 		partitions := between(50, 200)
-		p.Topics = []Topic{{Name: "tiny", Partitions: partitions, Every: 1, Batches: 400 / partitions, Records: 1,
+		p.Topics = []Topic{{Name: "tiny", Partitions: partitions, Every: 1, Batches: 400/partitions + 1, Records: 1,
 			ValueBytes: between(8, 24)}}
 	case Saturating:
 		const partitions, batches, keptBytes, batchOverhead = 4, 35, 100, 70
