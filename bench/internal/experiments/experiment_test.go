@@ -178,7 +178,7 @@ func TestExperimentRefusesNonsense(t *testing.T) {
 		want       error
 		cfg        lab.ExperimentConfig
 	}{
-		{"nosuch", "choose one of acks, batching, compaction, disk, faults", process.ErrUsage, lab.ExperimentConfig{}},
+		{"nosuch", "choose one of acks, age, batching, compaction, disk", process.ErrUsage, lab.ExperimentConfig{}},
 		{"fsync", "-1 repetitions", process.ErrUsage, lab.ExperimentConfig{Repetitions: -1}},
 		{"fsync", "101 repetitions", process.ErrUsage, lab.ExperimentConfig{Repetitions: lab.RepetitionsMax + 1}},
 		{"fsync", "choose from space, commit, partitions, peers", process.ErrUsage,
