@@ -74,8 +74,9 @@ func (r *ageRun) figures() []figure {
 		{property: diskLevel, name: "disk bytes", number: func(s *sample) int64 { return s.diskBytes },
 			total: allowance{10, r.scale.segmentBytes, 2 * r.scale.segmentBytes}},
 	}
+	// An idle node checks its files, so its work may grow with the kept records.
 	idle := workFigures(idleLevel, "while idle", func(s *sample) *work { return &s.idle },
-		allowance{percent: 25, slack: 100}, allowance{percent: 25, slack: 16 << 10})
+		allowance{percent: 25, slack: 100}, allowance{25, 16 << 10, heapPerSegment})
 	return slices.Concat(list, idle,
 		workFigures(workLevel, "per 1,000 records", func(s *sample) *work { return &s.busy }, busyWork, busyWork),
 		r.restartFigures("after a power cut", func(s *sample) *restart { return &s.afterCut }),
