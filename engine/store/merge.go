@@ -56,9 +56,11 @@ func (c *collection) mergeRemains() (first error) {
 	if len(m.logs) == 0 {
 		c.beginMerge()
 	}
+	// A merge has as much time as the trims. Under pressure the trims always have work, and would leave it none.
+	began := c.now()
 	var busy []mergedLog
 	for moves := 0; len(m.logs) > 0 && moves < movesMax; {
-		if moves > 0 && c.now().Sub(c.began) >= collectTimeMax {
+		if c.now().Sub(began) >= collectTimeMax {
 			break
 		}
 		l := &m.logs[0]

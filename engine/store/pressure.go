@@ -21,6 +21,8 @@ const (
 	// pressureFrom is the share of DeadBytesMax at which the pressure begins to rise. The WAL's headers of the smallest
 	// usual batches are below this share, so they are no reason for a copy while the disk is busy.
 	pressureFrom = 0.7
+	// pressureFull is the share at which the pressure is 1. The rest is for the segments that expire meanwhile.
+	pressureFull = 0.85
 	// settleShareMin is the share of SettleTime that remains at the highest pressure.
 	settleShareMin = 1.0 / 6
 )
@@ -47,7 +49,7 @@ func (s *Shared) Pressure() float64 {
 		return 0
 	}
 	share := dead / float64(max(s.Bounds.DeadBytesMax(), 1))
-	return min(max((share-pressureFrom)/(1-pressureFrom), 0), 1)
+	return min(max((share-pressureFrom)/(pressureFull-pressureFrom), 0), 1)
 }
 
 // settleTime returns Shared.SettleTime, which shrinks as the pressure rises.
