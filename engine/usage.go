@@ -3,7 +3,6 @@ package engine
 import (
 	"math"
 	"path"
-	"runtime/metrics"
 
 	"dyno/engine/internal/datadir"
 	"dyno/engine/internal/memory"
@@ -28,9 +27,6 @@ const requestIDBytes = 53
 func (n *Node) usage() *usage.Report {
 	log, files := n.log.Usage(), n.measureStore(n.dir.Blocks())
 	r := &usage.Report{Heap: n.heapOwners(log, files), Disk: n.diskOwners(log, files)}
-	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
-	metrics.Read(live)
-	r.LiveHeapBytes = int64(live[0].Value.Uint64())
 	if limit := n.cfg.Limits.MemoryBytes; limit < math.MaxInt64 {
 		r.MemoryLimitBytes = limit
 	}

@@ -17,8 +17,6 @@ import (
 type Report struct {
 	Heap Ledger `json:"heap"`
 	Disk Ledger `json:"disk"`
-	// LiveHeapBytes is the heap of the whole process that was reachable at the last garbage collection.
-	LiveHeapBytes int64 `json:"live_heap_bytes"`
 	// MemoryLimitBytes is 0 if the node has no memory limit.
 	MemoryLimitBytes int64 `json:"memory_limit_bytes"`
 }
