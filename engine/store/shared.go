@@ -197,6 +197,7 @@ func (s *Shared) referred(l *Log, added segmentUses) {
 		}
 		for _, u := range added {
 			s.addLive(u.segment, u.bytes)
+			s.touch(u.segment, byRetention) // Collect reports the segment if it is missing
 		}
 	})
 }
