@@ -482,7 +482,7 @@ func (n *Node) serve() (err error) {
 	raft, front := n.raft, n.kafkaLimits()
 	front.Guard, front.SessionLifetime = n.guard, n.cfg.Security.SessionLifetime
 	front.Endpoints, front.Backend, front.Groups, front.Log = n.endpoints, n.backend, n.groups, n.logger
-	front.Transactions = transactions
+	front.Transactions, front.OnReadBuffer = transactions, raft.NoteReadBuffer
 	front.NowMS = func() int64 { return raft.Clock().Now }
 	if n.front, err = kafka.Serve(front); err != nil {
 		return fmt.Errorf("start the Kafka server: %w", err)

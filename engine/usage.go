@@ -45,7 +45,7 @@ func (n *Node) heapOwners(log wal.Usage, files storeUsage) (l usage.Ledger) {
 		l.Add(state.Name, state.Used(), state.Bytes)
 	}
 	l.Add("wal_index", n.walIndexBytes(), n.walIndexBudget())
-	l.Add("file_lists", files.HeapBytes, 0)
+	l.Add("file_lists", files.HeapBytes+log.ReadHistoryBytes, 0)
 	l.Add("index_cache", indexes.Bytes, indexes.BudgetBytes)
 	l.Add("entry_cache", n.raft.CachedBytes(), b.TailMax)
 	l.Add("connections", front.ConnectionBytes, 0)
@@ -61,7 +61,8 @@ func (n *Node) heapOwners(log wal.Usage, files storeUsage) (l usage.Ledger) {
 	return l
 }
 
-// storeUsage is the sum over the files of all replicas. Its heap includes the list of the shared segments.
+// storeUsage is the sum over the files of all replicas. Its heap includes the lists of the shared segments and of
+// the compacted pieces.
 type storeUsage struct {
 	store.Usage
 	overheadBytes int64 // the directories, and the unused parts of blocks
@@ -71,7 +72,7 @@ func (n *Node) measureStore(blocks datadir.Blocks) (sum storeUsage) {
 	sum.HeapBytes = n.storage.Shared.HeapBytes()
 	for _, r := range n.replicas.All() {
 		u := r.Files.Usage()
-		sum.HeapBytes += u.HeapBytes
+		sum.HeapBytes += u.HeapBytes + r.GenerationBytes()
 		sum.IndexBytes += u.IndexBytes
 		sum.DataBytes += u.DataBytes
 		if pairs := u.Files / 2; pairs > 0 { // each data file has an index file

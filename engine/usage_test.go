@@ -228,7 +228,7 @@ func checkOwners(t *testing.T, c *testCluster) {
 	}
 	owners, running := c.nodes[0].Status().Usage.Heap, liveHeap()
 	c.stop(c.all()...)
-	pass(time.Second)
+	pass(time.Minute) // gossip does not wait for its sleeping goroutines, which keep their node alive
 	heap := running - liveHeap()
 	t.Logf("the nodes had a heap of %d bytes, and its owners %d; on node 1: %v", heap, owned, owners)
 	if !isNear(owned, heap, 15) {

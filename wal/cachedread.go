@@ -3,6 +3,7 @@ package wal
 import (
 	"sync"
 	"time"
+	"unsafe"
 
 	"dyno/wal/vfs"
 )
@@ -72,6 +73,14 @@ func (c *missedChunks) add(id chunkID, canLoad bool) bool {
 	return load
 }
 
+// heapBytes returns about the memory of the map, whose slots are on average two thirds full.
+func (c *missedChunks) heapBytes() int64 {
+	const slotBytes = int64(unsafe.Sizeof(chunkID{}) + unsafe.Sizeof(missedChunk{}))
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return int64(len(c.misses)) * slotBytes * 3 / 2
+}
+
 // prefetchExtents starts to load extents of a segment, unless the last extent suggests that they are cached.
 func (v View) prefetchExtents(f vfs.File, file fileID, extents []Extent) {
 	if len(extents) == 0 {
@@ -128,6 +137,9 @@ func readSpan(f vfs.File, extents []Extent, alloc func(int) []byte, each func(Ex
 	var buf, compact []byte
 	if span := extents[len(extents)-1].end() - start; alloc == nil {
 		buf = make([]byte, span)
+		if span > 2*bytes { // the caller counts only its extents, which would keep the gaps alive
+			compact = make([]byte, bytes)
+		}
 	} else if span <= bytes+bytes/4 {
 		buf = alloc(int(span))
 	} else {

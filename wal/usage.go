@@ -8,6 +8,8 @@ type Usage struct {
 	CatalogBytes int64
 	// FrameBytes is the memory of the buffer for frames, and ImageBytes is the memory of all Images.
 	FrameBytes, ImageBytes int64
+	// ReadHistoryBytes is the memory with which the log decides what to read ahead.
+	ReadHistoryBytes int64
 }
 
 // Usage returns the present values. It asks the file system for the sizes of the catalog files.
@@ -15,6 +17,7 @@ func (l *Log) Usage() Usage {
 	u := Usage{
 		SpareBytes: l.pool.files() * l.opts.SegmentBytes,
 		FrameBytes: l.counters.arenaBytes.Load(), ImageBytes: l.counters.imageBytes.Load(),
+		ReadHistoryBytes: l.missed.heapBytes(),
 	}
 	for k := range catalogCopies {
 		size, _ := l.opts.FS.Stat(l.catalogPath(k)) // a missing file takes no space

@@ -67,7 +67,8 @@ func newBatch(nowMS int64) *batch { return &batch{b: make([]byte, batchHeadBytes
 
 // add appends a record. A nil value is a tombstone.
 func (w *batch) add(key, value []byte) {
-	body := make([]byte, 0, len(key)+len(value)+16)
+	var room [256]byte // spares a short record an allocation
+	body := slices.Grow(room[:0], len(key)+len(value)+16)
 	body = append(body, 0)                       // attributes
 	body = binary.AppendVarint(body, 0)          // timestamp delta
 	body = binary.AppendVarint(body, int64(w.n)) // offset delta
@@ -104,7 +105,7 @@ func (w *batch) bytes() []byte {
 	}
 	be.PutUint32(b[posRecords:], uint32(w.n))
 	be.PutUint32(b[posCRC:], crc32.Checksum(b[posAttributes:], castagnoli))
-	return b
+	return slices.Clone(b) // the log's cache does not count spare capacity
 }
 
 // eachRecord calls the given function for each record of batch b, until the function fails. The key and value alias b.

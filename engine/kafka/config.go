@@ -40,6 +40,9 @@ type Config struct {
 	FrameBytesMax, PlainFrameBytesMax int
 	// SlabBytes is the size of a busy connection's read buffer (256 KiB).
 	SlabBytes int
+	// OnReadBuffer, if set, is told the size of each new read buffer. A batch that the log retains keeps its whole
+	// buffer alive. OnReadBuffer must be safe for concurrent use.
+	OnReadBuffer func(bytes int)
 	// RequestPartitionsMax limits both the number of partitions and the number of topics in one Produce or Fetch
 	// request (50,000).
 	RequestPartitionsMax int

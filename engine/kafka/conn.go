@@ -219,6 +219,10 @@ func (c *conn) countReadBuffer(bytes int) {
 		c.srv.count.readBufferBytes.Add(int64(bytes - c.rd.counted))
 		c.rd.counted = bytes
 	}
+	if report := c.srv.cfg.OnReadBuffer; c.rd.fresh > 0 && report != nil {
+		report(c.rd.fresh)
+	}
+	c.rd.fresh = 0
 }
 
 // nextSpace returns the buffer for the next read, or nil if the reader goroutine must exit. It reserves the memory of a

@@ -31,6 +31,7 @@ type slab struct {
 	size    int   // size of the next buffer to allocate, unless a large frame needs its own
 	max     int   // upper limit for the size field (Config.SlabBytes)
 	moved   int64 // bytes copied from one read buffer to another so far
+	fresh   int   // size of the buffers that were allocated since the connection last reported them
 	own     bool  // buf is dedicated to one large frame
 	largest int   // size of the largest frame so far
 	// expected is the predicted upper bound of the next frame's size. It is the size of the largest recent frame, and
@@ -198,6 +199,7 @@ func (s *slab) move(need int) {
 	}
 	if own || s.kept || len(s.buf) < max(need, size) || len(s.buf) > s.max {
 		s.buf = make([]byte, size)
+		s.fresh += size
 		if s.kept && !own {
 			s.size = min(2*s.size, s.max)
 		}

@@ -3,6 +3,7 @@ package kafka
 import (
 	"encoding/binary"
 	"net"
+	"sync"
 
 	"dyno/engine/ids"
 )
@@ -25,6 +26,25 @@ type out struct {
 	sizeAt int
 
 	spare []byte // the buffer for small fields that is reused after a flush
+	// If long is not nil, bufs uses the array of that pooled list, and short is the connection's own list.
+	long  *net.Buffers
+	short net.Buffers
+}
+
+// A Fetch response lists each batch, so a connection keeps only a list of up to listKept slices. It borrows a longer
+// list from longLists.
+const listKept = 256
+
+var longLists = sync.Pool{New: func() any { return new(net.Buffers) }}
+
+// add appends to o.bufs.
+func (o *out) add(b []byte) {
+	if len(o.bufs) == listKept {
+		o.long = longLists.Get().(*net.Buffers)
+		o.short, o.bufs = o.bufs, append(*o.long, o.bufs...)
+	}
+	o.bufs = append(o.bufs, b)
+	o.total += len(b)
 }
 
 // chunkBytes is the initial size of the buffer for a response's small fields. A buffer that has grown beyond
@@ -53,8 +73,7 @@ func (o *out) close() {
 		return
 	}
 	p := o.chunk[o.cut:len(o.chunk):len(o.chunk)]
-	o.bufs = append(o.bufs, p)
-	o.total += len(p)
+	o.add(p)
 	o.cut = len(o.chunk)
 }
 
@@ -64,8 +83,7 @@ func (o *out) ref(b []byte) {
 		return
 	}
 	o.close()
-	o.bufs = append(o.bufs, b)
-	o.total += len(b)
+	o.add(b)
 	o.refs += len(b)
 }
 
@@ -75,6 +93,12 @@ func (o *out) waiting() int { return o.total + len(o.chunk) - o.cut }
 // reset discards all buffered output and keeps one buffer for reuse.
 func (o *out) reset(backing net.Buffers) {
 	clear(backing)
+	if o.long != nil {
+		*o.long = backing[:0]
+		longLists.Put(o.long)
+		backing = o.short
+		clear(backing)
+	}
 	*o = out{bufs: backing[:0], chunk: o.spare[:0], spare: o.spare}
 }
 

@@ -47,7 +47,7 @@ func (l *groupLog) keepHeads(r *entryRun) {
 		l.heads = append(l.heads, entryHead{e, r.seq, int64(size - len(e.Data))})
 		l.tail.headBytes += l.heads[len(l.heads)-1].bytes()
 	}
-	l.tail.heads.push(tailRun{l, r.seq, tailRunBytes})
+	l.tail.heads.push(tailRun{log: l, seq: r.seq, bytes: tailRunBytes})
 }
 
 // limitHeads drops the oldest heads until the rest fit. Heads that were applied take no room, so busy groups do not

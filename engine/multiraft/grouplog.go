@@ -45,6 +45,7 @@ type groupLog struct {
 	// Only the worker uses these fields.
 	headBytes int         // see Spec.HeadBytes
 	heads     []entryHead // ascending and without gaps, up to the front of runs
+	dropped   int         // the elements of its array that precede runs
 	applied   ids.LogIndex
 	leads     bool
 	closed    bool

@@ -1,9 +1,13 @@
 package multiraft
 
 import (
+	"math"
+	"slices"
+
 	"go.etcd.io/raft/v3/raftpb"
 
 	"dyno/engine/ids"
+	"dyno/internal/shrink"
 )
 
 // Append implements replica.Log. The entries extend the log or replace its tail.
@@ -15,11 +19,14 @@ func (l *groupLog) Append(entries []raftpb.Entry) {
 	}
 	l.seq++
 	seq := l.seq
+	if len(l.runs) == cap(l.runs) {
+		l.dropped = 0
+	}
 	l.runs = append(l.runs, entryRun{seq, l.tail.now, entries[:len(entries):len(entries)]})
 	l.last, l.lastTerm = ids.LogIndex(end.Index), ids.Term(end.Term)
 	l.mu.Unlock()
 	l.tail.held += cachedBytes(entries)
-	l.tail.add(tailRun{l, seq, chargedBytes(entries)})
+	l.tail.add(tailRun{log: l, seq: seq, bytes: uint32(min(chargedBytes(entries), math.MaxUint32))})
 }
 
 // dropFrom removes the cached entries with index lo or higher.
@@ -42,16 +49,19 @@ func (l *groupLog) dropFrom(lo ids.LogIndex) {
 	}
 }
 
-// dropRuns removes the cached entries of the n oldest appends. It only reslices l.runs, and copies nothing. The
-// remaining elements are copied when l.runs next outgrows its capacity.
+// dropRuns removes the cached entries of the n oldest appends. The remaining elements of l.runs are copied when
+// the slice next outgrows its capacity, or when they take only a small part of its array.
 func (l *groupLog) dropRuns(n int) {
 	for i := range n {
 		l.tail.held -= cachedBytes(l.runs[i].entries)
 	}
 	clear(l.runs[:n])
 	l.runs = l.runs[n:]
+	l.dropped += n
 	if len(l.runs) == 0 {
-		l.runs = nil
+		l.runs, l.dropped = nil, 0
+	} else if l.dropped > max(shrink.ReusedMax, 4*len(l.runs)) {
+		l.runs, l.dropped = slices.Clone(l.runs), 0
 	}
 }
 

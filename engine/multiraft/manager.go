@@ -29,6 +29,8 @@ type Manager struct {
 	workers []*worker
 	ticker  *ticker
 
+	proposed, received intake // of leaders and of followers
+
 	stopping atomic.Bool           // set by Close; new proposals are rejected
 	full     atomic.Bool           // the result of Log.Full when a worker last called it
 	logErr   atomic.Pointer[error] // why the log failed; nil while it works
@@ -395,6 +397,7 @@ type handler struct{ m *Manager }
 // Receive implements transport.Handler.
 func (h handler) Receive(from ids.NodeID, batch []transport.Envelope) {
 	h.m.monitor.heardFrom(from)
+	h.m.noteReceived(batch)
 	admitted := h.m.cfg.Witness == nil || h.m.cfg.Witness.Admits(from)
 	for i := range batch {
 		e := &batch[i]

@@ -44,3 +44,15 @@ func TestMutantsLinger(t *testing.T) {
 		m.Close()
 	})
 }
+
+func TestMutantsOfTheEntryCache(t *testing.T) {
+	if err := mutant.Set("keep-buffers"); err != nil {
+		t.Fatal(err)
+	}
+	if _, later := quietEntriesCached(t); later == 0 {
+		t.Error("the test does not detect keep-buffers")
+	}
+	if err := mutant.Set(""); err != nil {
+		t.Fatal(err)
+	}
+}

@@ -9,7 +9,7 @@ import (
 // tailCache limits the total size of the recent entries that the groups of one worker cache in memory. It evicts the
 // oldest entries first, across all groups. So a busy group has its newest entries in memory, and an idle group uses no
 // cache memory. Leaders may displace most entries of followers, because peers and consumers mostly read from leaders.
-// The worker owns the cache.
+// The worker owns the cache. intake.go limits the read buffers that the entries keep alive.
 type tailCache struct {
 	max           int64
 	led, followed runQueue
@@ -60,9 +60,10 @@ func (w *worker) publishCachedBytes() {
 // tailRun identifies the cached entries of one append to a groupLog. If a truncation has already removed these entries,
 // evicting the tailRun does nothing.
 type tailRun struct {
-	log   *groupLog
-	seq   uint64
-	bytes int64
+	log    *groupLog
+	seq    uint64
+	bytes  uint32
+	intake intakeMark // at the append
 }
 
 func (t *tailCache) bytes() int64 { return t.led.bytes + t.followed.bytes }
@@ -70,11 +71,12 @@ func (t *tailCache) bytes() int64 { return t.led.bytes + t.followed.bytes }
 func (t *tailCache) limit() int64 { return max(0, t.max-t.withheld.Load()) }
 
 func (t *tailCache) add(r tailRun) {
+	to := &t.followed
 	if r.log.leads {
-		t.led.push(r)
-	} else {
-		t.followed.push(r)
+		to = &t.led
 	}
+	r.intake = to.intake.mark()
+	to.push(r)
 	limit := t.limit()
 	for t.bytes() > limit {
 		from := &t.led
@@ -101,19 +103,20 @@ func (t *tailCache) noteClosed() {
 
 // runQueue is a queue that tracks the total size of its runs.
 type runQueue struct {
+	intake *intake // of the read buffers that the entries point into; may be nil
 	bytes  int64
 	runs   []tailRun
 	popped int // number of elements at the front of runs that have left the queue
 }
 
-func (q *runQueue) push(r tailRun) { q.runs, q.bytes = append(q.runs, r), q.bytes+r.bytes }
+func (q *runQueue) push(r tailRun) { q.runs, q.bytes = append(q.runs, r), q.bytes+int64(r.bytes) }
 
 func (q *runQueue) oldest() tailRun { return q.runs[q.popped] }
 
 func (q *runQueue) pop() tailRun {
 	r := q.runs[q.popped]
 	q.runs[q.popped] = tailRun{}
-	q.bytes -= r.bytes
+	q.bytes -= int64(r.bytes)
 	if q.popped++; q.popped > len(q.runs)/2 {
 		n := copy(q.runs, q.runs[q.popped:])
 		clear(q.runs[n:])
@@ -130,6 +133,6 @@ func (q *runQueue) purge() {
 	}
 	q.bytes, q.popped = 0, 0
 	for _, r := range q.runs {
-		q.bytes += r.bytes
+		q.bytes += int64(r.bytes)
 	}
 }

@@ -1,9 +1,15 @@
 package multiraft
 
 import (
+	"runtime"
 	"testing"
+	"testing/synctest"
+	"weak"
 
 	"go.etcd.io/raft/v3/raftpb"
+
+	"dyno/engine/replica"
+	"dyno/engine/replica/replicatest"
 )
 
 func TestScaleTail(t *testing.T) {
@@ -53,5 +59,50 @@ func TestMemoryStaysNearTheSizeOfTheCache(t *testing.T) {
 		if cache.held > cache.max*8/7 || cache.held < cache.max*9/10 {
 			t.Errorf("entries of %d bytes take %d bytes in a cache of %d", dataBytes, cache.held, cache.max)
 		}
+	}
+}
+
+// quietEntriesCached gives a group one small entry from each read buffer, whose other bytes go elsewhere. It returns
+// how many of the entries the cache holds after the last of them, and after as many buffers without an entry.
+func quietEntriesCached(t *testing.T) (atEnd, later int) {
+	const buffers, cacheBytes = 200, 8 << 20
+	synctest.Test(t, func(t *testing.T) {
+		m := single(t, NewMemoryLog(), func(c *Config) { c.Workers, c.TailBytes = 2, cacheBytes })
+		quiet, bufferBytes := open(t, m, 1, replicatest.NewMachine()), int(windowBytes(cacheBytes)/12)
+		for range buffers {
+			m.NoteReadBuffer(bufferBytes)
+			want(t, propose(t, quiet, "x", replica.WaitCommit), nil)
+		}
+		synctest.Wait()
+		atEnd = len(quiet.log.runs)
+		for range buffers {
+			m.NoteReadBuffer(bufferBytes)
+		}
+		synctest.Wait()
+		later = len(quiet.log.runs)
+		m.Close()
+	})
+	return atEnd, later
+}
+
+// Small entries keep at most a window of read buffers alive, also if their worker has no more work.
+func TestCacheKeepsFewReadBuffers(t *testing.T) {
+	if atEnd, later := quietEntriesCached(t); atEnd != 13 || later != 0 {
+		t.Errorf("the cache holds %d entries and later %d, want 13 and 0", atEnd, later)
+	}
+}
+
+// A group that was busy does not keep the list of all its appends while it caches only a few.
+func TestListOfAppendsShrinks(t *testing.T) {
+	cache := &tailCache{max: 1 << 30}
+	l := openGroupLog(1, newLogReader(NewMemoryLog()), nil, cache)
+	const appends = 10_000
+	for i := range uint64(appends) {
+		l.Append([]raftpb.Entry{{Index: i + 1, Term: 1}})
+	}
+	array := weak.Make(&l.runs[0])
+	l.evict(appends - 1)
+	if runtime.GC(); array.Value() != nil || len(l.runs) != 1 {
+		t.Errorf("the list of %d appends is alive for %d cached appends", appends, len(l.runs))
 	}
 }

@@ -19,6 +19,7 @@ func (m *Manager) TrimMemory() {
 func (w *worker) trimMemory() {
 	w.trimming = false
 	w.in, w.free, w.touched = inbox{}, nil, nil
+	w.out.Records = slices.Clone(w.out.Records)
 	w.box.trimMemory()
 	for _, p := range w.peers {
 		p.lanes = [transport.Lanes][]transport.Envelope{}

@@ -84,6 +84,7 @@ func (m *Manager) newWorker() *worker {
 	}
 	w.reserves = diskreserve.Account{DrainBytes: m.cfg.DrainBytesMax, AllowanceBytes: w.out.ProposeMax}
 	w.tail.max = m.cfg.TailBytes / int64(m.cfg.Workers)
+	w.tail.led.intake, w.tail.followed.intake = &m.proposed, &m.received
 	w.peers = map[ids.NodeID]*peer{}
 	return w
 }
@@ -101,6 +102,7 @@ func (w *worker) run(n int) {
 		w.await()
 		w.drain(&w.in)
 		w.in.reset()
+		w.tail.evictOld(w.m.cfg.Workers)
 		w.publishCachedBytes()
 		if w.trimming {
 			w.trimMemory()
@@ -277,8 +279,7 @@ func (w *worker) processGroup(g *Group, now int64) {
 			w.noteCurrent()
 		}
 		g.rep.Propose(g.waiting)
-		clear(g.waiting)
-		g.waiting = g.waiting[:0]
+		g.waiting = shrink.Empty(g.waiting)
 	}
 	full, proposed := w.out.Full, w.out.Proposed
 	w.out.Full = full && !(g.spec.Essential && w.reserves.HasEssentialSpace()) || w.refusesEntries(g)

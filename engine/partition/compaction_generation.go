@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"sort"
+	"unsafe"
 
 	"dyno/engine/ids"
 )
@@ -134,6 +135,13 @@ func (p *Partition) Generation() Generation {
 		return Generation{g.horizon, g.revision}
 	}
 	return Generation{}
+}
+
+// GenerationBytes returns the memory that describes the result of log compaction. It is safe for concurrent use.
+func (p *Partition) GenerationBytes() int64 {
+	const pieceBytes, rangeBytes = int(unsafe.Sizeof(piece{})), int(unsafe.Sizeof(checkedRange{}))
+	g := p.current()
+	return int64(cap(g.pieces)*pieceBytes + cap(g.ranges)*rangeBytes)
 }
 
 // eachInPiece calls the callback for each batch of a piece that ends after the given offset, until the callback returns

@@ -3,6 +3,7 @@ package partition
 import (
 	"dyno/engine/ids"
 	"dyno/engine/replica"
+	"dyno/internal/shrink"
 )
 
 // stamped is a Raft proposal that has been assigned its position in the log but is not yet applied.
@@ -84,6 +85,9 @@ func (q *pending) popFront() stamped {
 	}
 	q.at(q.head).parked = nil
 	q.head++
+	if q.len() == 0 && len(q.ring) > shrink.ReusedMax {
+		q.ring = nil
+	}
 	return s
 }
 

@@ -7,6 +7,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"dyno/internal/mutant"
+	"dyno/internal/shrink"
 	"dyno/internal/stages"
 )
 
@@ -154,9 +155,7 @@ func (r *Replica) propose(out *Output) {
 	} else {
 		r.proposeRaft()
 	}
-	clear(r.props)
-	clear(r.stamped)
-	r.props, r.stamped = r.props[:0], r.stamped[:0]
+	r.props, r.stamped = shrink.Empty(r.props), shrink.Empty(r.stamped)
 }
 
 // proposeRaft passes the proposals that StateMachine.Stamp has accepted to Raft, in one MsgProp. Raft writes each index

@@ -1,8 +1,11 @@
 package replica
 
-import "dyno/engine/ids"
+import (
+	"dyno/engine/ids"
+	"dyno/internal/shrink"
+)
 
-// waitQueue is a FIFO queue of proposals. Its backing slice never shrinks.
+// waitQueue is a FIFO queue of proposals.
 type waitQueue struct {
 	list []*Proposal
 	head int // number of proposals at the front of list that are already popped
@@ -29,7 +32,7 @@ func (l *waitQueue) pop() *Proposal {
 	p := l.list[l.head]
 	l.list[l.head] = nil
 	if l.head++; l.head == len(l.list) {
-		l.list, l.head = l.list[:0], 0
+		l.list, l.head = shrink.Empty(l.list[:0]), 0
 	}
 	return p
 }

@@ -98,6 +98,7 @@ var (
 
 // Bugs in package multiraft.
 var (
+	KeepBuffers  = multiraft.bug("keep-buffers")  // cached entries keep any number of read buffers alive
 	EarlyPromote = multiraft.bug("early-promote") // a learner is promoted before it has caught up
 )
 
@@ -179,6 +180,7 @@ var (
 	StaleGeneration   = reclaim.bug("stale-generation")    // compaction deletes files without saving the state
 	NoCleaningReserve = reclaim.bug("no-cleaning-reserve") // the WAL holds nothing back for compaction
 	NeverMove         = reclaim.bug("never-move")          // records stay, however many hollow entries follow them
+	NeverThrottle     = reclaim.bug("never-throttle")      // compaction never slows the producers
 	UnboundedPeak     = reclaim.bug("unbounded-peak")      // only the disk's size limits what compaction leaves
 	NoAdoption        = reclaim.bug("no-adoption")         // a full follower frees only what it knows to be obsolete
 	NoIndexBudget     = reclaim.bug("no-index-budget")     // only the WAL's size makes the offloader work

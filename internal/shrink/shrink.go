@@ -1,5 +1,5 @@
-// Package shrink deletes keys from a map and frees their memory. A Go map keeps the memory for the most keys that it
-// has ever had, so a map of a node's partitions would otherwise pay for the deleted partitions forever.
+// Package shrink frees the memory of maps and slices that have become smaller. A Go map keeps the memory for the most
+// keys that it has ever had, so a map of a node's partitions would otherwise pay for the deleted partitions forever.
 package shrink
 
 import "maps"
