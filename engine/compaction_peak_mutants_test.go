@@ -9,11 +9,15 @@ import (
 )
 
 func TestMutantsOfTheCompactionPeak(t *testing.T) {
-	if err := mutant.Set("unbounded-peak"); err != nil {
-		t.Fatal(err)
-	}
-	if (peakLoad{nodes: 1, partitions: 2}).run(t) == nil {
-		t.Error("the test does not detect unbounded-peak")
+	for name, load := range map[string]peakLoad{
+		"unbounded-peak": {nodes: 1, partitions: 2}, "never-throttle": outrunningLoad,
+	} {
+		if err := mutant.Set(name); err != nil {
+			t.Fatal(err)
+		}
+		if load.run(t) == nil {
+			t.Errorf("the test does not detect %s", name)
+		}
 	}
 	if err := mutant.Set(""); err != nil {
 		t.Fatal(err)

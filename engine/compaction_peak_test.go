@@ -21,6 +21,9 @@ import (
 type peakLoad struct {
 	nodes, partitions int
 	diskRate          float64 // the disk's limit in bytes per second; 0 for none
+	// outruns is true if the producers are faster than compaction on that disk. They are then slowed from the second
+	// round of updates on, so the load is longer, and the peak counts only in its last third.
+	outruns bool
 }
 
 const (
@@ -38,11 +41,16 @@ func (l peakLoad) run(t *testing.T) error {
 		b.awaitNewestLevel()
 		b.topic("c", int32(l.partitions), int16(l.nodes), compacted...)
 		cl := b.client(kgo.DefaultProduceTopic("c"), kgo.RecordPartitioner(kgo.ManualPartitioner()),
-			kgo.ProducerBatchCompression(kgo.NoCompression()))
+			kgo.ProducerBatchCompression(kgo.NoCompression()),
+			kgo.DisableIdempotentWrite()) // the client would wait for its producer id in a mutex, which stops the clock
 		random, last := rand.New(rand.NewPCG(1, 2)), map[string]byte{}
 		var peak int64
 		began := time.Now()
-		for tick := range peakTicks {
+		ticks, steadyFrom := peakTicks, 0
+		if l.outruns {
+			ticks, steadyFrom = peakTicks*3/2, peakTicks
+		}
+		for tick := range ticks {
 			records := make([]*kgo.Record, peakRecords)
 			for i := range records {
 				key := tick*peakRecords + i
@@ -57,6 +65,9 @@ func (l peakLoad) run(t *testing.T) error {
 				return err
 			}
 			pass(time.Until(began.Add(time.Duration(tick+1) * time.Second / 2)))
+			if tick < steadyFrom {
+				continue
+			}
 			for _, disk := range b.mem {
 				size, _ := disk.Size("")
 				free, _ := disk.Free("")
@@ -65,16 +76,30 @@ func (l peakLoad) run(t *testing.T) error {
 		}
 		times := float64(peak-peakWALBytes) / peakLiveBytes
 		t.Logf("%+v: %.2f times the live data, after %v", l, times, time.Since(began))
-		if times > 2.5 {
+		if times > l.peakMax() {
 			return fmt.Errorf("a disk held the WAL budget plus %.2f times the live data", times)
 		}
 		return within(time.Minute, func() error { return l.check(b, last) })
-	}, func(c *Config) {
-		c.WAL = WALConfig{SegmentBytes: 256 << 10, BudgetBytes: peakWALBytes}
-		if l.diskRate > 0 {
-			c.FS = vfs.Limited(c.FS, simdisk.New(simdisk.Limits{BytesPerSecond: l.diskRate, CacheBytes: 256 << 20}))
-		}
-	})
+	}, l.configure)
+}
+
+// peakMax returns the documented peak, as a multiple of the live data.
+func (l peakLoad) peakMax() float64 {
+	if l.outruns {
+		return 3
+	}
+	return 2.5
+}
+
+func (l peakLoad) configure(c *Config) {
+	c.WAL = WALConfig{SegmentBytes: 256 << 10, BudgetBytes: peakWALBytes}
+	cacheBytes := int64(256 << 20)
+	if l.outruns {
+		cacheBytes = peakLiveBytes / 4
+	}
+	if l.diskRate > 0 {
+		c.FS = vfs.Limited(c.FS, simdisk.New(simdisk.Limits{BytesPerSecond: l.diskRate, CacheBytes: cacheBytes}))
+	}
 }
 
 // check compares the first byte of each key's last value on node 1.
@@ -107,15 +132,52 @@ func TestCompactionBoundsItsPeak(t *testing.T) {
 	}
 }
 
-// The bound also holds for a single partition, on followers, and on a disk of which the producers use a twentieth.
+// outrunningLoad asks for 30 % of the disk.
+var outrunningLoad = peakLoad{nodes: 1, partitions: 2, diskRate: 7e5, outruns: true}
+
+func TestCompactionSlowsProducersThatOutrunIt(t *testing.T) {
+	t.Parallel()
+	if err := outrunningLoad.run(t); err != nil {
+		t.Error(err)
+	}
+}
+
+// The bound also holds for a single partition, on followers, and on disks with limits.
 func TestLongCompactionPeaks(t *testing.T) {
 	if os.Getenv("DYNO_LONG") == "" {
 		t.Skip("set DYNO_LONG=1")
 	}
 	t.Parallel()
-	for _, load := range []peakLoad{{1, 1, 0}, {3, 4, 0}, {1, 4, 4e6}} {
+	for _, load := range []peakLoad{{1, 1, 0, false}, {3, 4, 0, false}, {1, 4, 4e6, false}, {3, 3, 7e5, true}} {
 		if err := load.run(t); err != nil {
 			t.Errorf("%+v: %v", load, err)
 		}
+	}
+}
+
+// Records with new keys are no surplus, so compaction does not slow the first load of a topic, however far it lags.
+func TestCompactionDoesNotSlowNewKeys(t *testing.T) {
+	t.Parallel()
+	err := onRepairBed(t, 1, func(b *repairBed) error {
+		b.awaitNewestLevel()
+		b.topic("c", 1, 1, compacted...)
+		cl := b.client(kgo.DefaultProduceTopic("c"), kgo.ProducerBatchCompression(kgo.NoCompression()))
+		for key := 0; key < 3*peakKeys; {
+			records := make([]*kgo.Record, peakRecords)
+			for i := range records {
+				records[i] = &kgo.Record{Key: fmt.Append(nil, key), Value: make([]byte, peakRecordBytes)}
+				key++
+			}
+			if err := cl.ProduceSync(b.ctx(), records...).FirstErr(); err != nil {
+				return err
+			}
+		}
+		if s := b.nodes[0].cleaner.Stats(); s.Passes == 0 || s.Throttled > 0 {
+			return fmt.Errorf("%d rounds have slowed the producer for %v", s.Passes, s.Throttled)
+		}
+		return nil
+	}, outrunningLoad.configure)
+	if err != nil {
+		t.Error(err)
 	}
 }

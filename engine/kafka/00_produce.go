@@ -47,6 +47,7 @@ import (
 //   - A transactional batch is always answered as with acks=all.
 //   - A request for an overloaded partition waits before it is read; see produce_accounts.go. If it has waited for its
 //     timeout, and at least for Config.RequestTimeout, the connection closes and the request has no effect.
+//   - While compaction is too far behind, the producers of that partition are throttled as if by a quota.
 //   - Produce is executed as soon as it is read, while other requests run when they reach the head of the connection's
 //     queue. A Produce pipelined behind a CreateTopics may therefore run before the topic exists.
 //
@@ -287,6 +288,9 @@ func (p *produce) check(d *producePart, denied error) (code, error) {
 	}
 	if c, err := d.adapt(set); c != codeNone {
 		return c, err
+	}
+	if set.Compact {
+		p.throttleFor(part, len(d.Data))
 	}
 	return p.appendTo(part, d)
 }

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"dyno/engine/ids"
 	"dyno/engine/partition"
@@ -65,8 +66,9 @@ type fakePart struct {
 	answerErr error
 	readErr   error // returned by Read, ByTime and MaxTime
 	reads     int
-	lends     bool       // Read copies the batches into ReadArgs.Buffers
-	unstable  ids.Offset // the distance between the last stable offset and the high watermark
+	pause     time.Duration // the result of ProducerPause
+	lends     bool          // Read copies the batches into ReadArgs.Buffers
+	unstable  ids.Offset    // the distance between the last stable offset and the high watermark
 	hook      func(*partition.Append)
 	refused   []int32                     // base sequences of the batches passed to Refused
 	confirm   func(context.Context) error // Latest blocks on this
@@ -344,6 +346,12 @@ func (p *fakePart) Append(a *partition.Append) error {
 	p.commit()
 	p.node.answers <- a
 	return nil
+}
+
+func (p *fakePart) ProducerPause(int) time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.pause
 }
 
 // Refused only records the call. The real partition's reaction is not simulated.

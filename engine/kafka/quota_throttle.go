@@ -56,11 +56,29 @@ func (c *conn) throttle(q quota, bytes int) int32 {
 	if q.Rate == 0 {
 		return 0
 	}
-	pause := c.srv.cfg.Guard.Throttle(q.Quota, c.who.Load().User, q.client, bytes)
+	return c.pauseFor(c.srv.cfg.Guard.Throttle(q.Quota, c.who.Load().User, q.client, bytes))
+}
+
+// pauseFor makes the reader pause for at least the given time before the next request. It returns the throttle time in
+// milliseconds for the response.
+func (c *conn) pauseFor(pause time.Duration) int32 {
 	if pause > 0 {
-		c.pausedUntil.Store(int64(c.srv.now() + pause))
+		c.pausedUntil.Store(max(c.pausedUntil.Load(), int64(c.srv.now()+pause)))
 	}
 	return int32(pause.Milliseconds())
+}
+
+// throttledPartition is a compacted Partition that can ask its producers to slow down.
+type throttledPartition interface {
+	// ProducerPause counts a batch of the given size, and returns how long its producer must pause.
+	ProducerPause(bytes int) time.Duration
+}
+
+// throttleFor counts a batch for a compacted partition, and pauses the connection if the partition asks for it.
+func (p *produce) throttleFor(part Partition, bytes int) {
+	if throttled, ok := part.(throttledPartition); ok {
+		p.throttleMS = max(p.throttleMS, p.c.pauseFor(throttled.ProducerPause(bytes)))
+	}
 }
 
 // overdue returns how long a request must wait, because its client has far exceeded the quota.

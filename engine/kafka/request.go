@@ -121,7 +121,7 @@ func (c *conn) request(f []byte) bool {
 	case h.key == keyProduce:
 		if e.prod, ok = c.produce(h, body, bytes); ok {
 			e.bytes += max(0, len(e.prod.parts)-1) * producePartBytes // counted until the response is written
-			e.prod.throttleMS = c.throttle(c.produceQuota(f), len(f))
+			e.prod.throttleMS = max(e.prod.throttleMS, c.throttle(c.produceQuota(f), len(f)))
 		}
 	case h.key == keyFetch:
 		e.call = &call{header: h}

@@ -111,7 +111,7 @@ func (c *collection) publishStats() {
 	c.stats = SharedStats{
 		Segments: int64(len(t.states)), SpaceBytes: t.spaceBytes, LiveBytes: t.liveBytes, HeldBytes: t.heldBytes,
 		Discarded: c.before.Discarded + c.discarded, Punched: c.before.Punched + c.punched,
-		Packed: c.before.Packed + c.packed,
+		Packed: c.before.Packed + c.packed, MergeLag: c.merge.lag(len(t.remains)),
 	}
 	c.statsNext = t.next
 }

@@ -23,6 +23,8 @@ const (
 	// One rewrite moves at most moveBytesMax and moveBatchesMax, which are in memory meanwhile. No space is freed
 	// during its reads, so it also stops at SharedBounds.MergeBytes, and after the batches of moveSegmentsMax segments.
 	moveBytesMax, moveBatchesMax, moveSegmentsMax = 2 << 20, 8 << 10, 256
+	// A merge is fully behind once lagSegments new remains have appeared during it.
+	lagSegments = mergeSegmentsMin / 4
 	// movesMax limits the rewrites in one call of Collect.
 	movesMax = 16
 )
@@ -31,6 +33,15 @@ const (
 type merge struct {
 	segments []uint64 // in ascending order
 	logs     []mergedLog
+	left     int // the remains that did not fit into the merge
+}
+
+// lag returns SharedStats.MergeLag for the present number of remains.
+func (m *merge) lag(remains int) float64 {
+	if len(m.logs) == 0 {
+		return 0
+	}
+	return min(max(float64(remains-m.left)/lagSegments, 0), 1)
 }
 
 // mergedLog is a log that may still refer to the segments of a merge.
@@ -98,6 +109,7 @@ func (c *collection) beginMerge() {
 		p.merged = true
 		c.table.put(p)
 	}
+	c.merge.left = len(c.table.remains)
 	for _, l := range c.openLogs() {
 		if l.view.Load().segments().containsAny(c.merge.segments) {
 			c.merge.logs = append(c.merge.logs, mergedLog{Log: l, bytesMax: min(moveBytesMax, c.Bounds.MergeBytes)})

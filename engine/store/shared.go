@@ -106,6 +106,9 @@ type SharedStats struct {
 	HeldBytes  int64 // the part of SpaceBytes that is kept because a log is not open or has failed
 
 	Discarded, Punched, Packed int64 // numbers of segments since NewShared
+
+	// MergeLag is how far merging is behind, from 0 to 1.
+	MergeLag float64
 }
 
 // NewShared returns a Shared for the partition logs in the subdirectories of root, which may refer to segments of the

@@ -38,4 +38,6 @@ func (c *collector) collectTransactions(ch chan<- prometheus.Metric) {
 	count(ch, "dyno_compaction_read_bytes_total", "Bytes that log compaction has read.", s.ReadBytes)
 	count(ch, "dyno_compaction_appended_bytes_total", "Bytes that log compaction has appended.", s.AppendedBytes)
 	count(ch, "dyno_compaction_freed_bytes_total", "Bytes of batches that log compaction has deleted.", s.FreedBytes)
+	count(ch, "dyno_compaction_throttled_seconds_total", "Time for which log compaction has paused producers.",
+		s.Throttled.Seconds())
 }

@@ -37,6 +37,8 @@ type Replica struct {
 	// Loading counts the coordinators that are loading the partition. Compaction would make them start over.
 	Loading atomic.Int32
 
+	throttle atomic.Pointer[Throttle] // nil unless the producers are limited
+
 	manager *Manager
 	nodes   atomic.Pointer[map[ids.ReplicaID]ids.NodeID] // the node of each replica, including joining and leaving ones
 	inSync  atomic.Pointer[[]ids.NodeID]                 // the nodes that are in sync; nil before SetInSync

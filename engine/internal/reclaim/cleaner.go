@@ -61,6 +61,8 @@ type Cleaner struct {
 	jobs   []*cleanJob
 	failed map[ids.GroupID]*failedRound // the partitions whose last step has failed
 	space  space
+	limits producerLimits
+	spread pacer // see spreadRate
 
 	mu     sync.Mutex
 	status map[ids.GroupID]CleanStatus
@@ -90,19 +92,24 @@ const (
 // NewCleaner returns a Cleaner. The caller runs Clean at intervals.
 func NewCleaner(cfg CleanerConfig) *Cleaner {
 	cfg.StepBytes = cmp.Or(cfg.StepBytes, partition.CompactedFileBytes)
-	return &Cleaner{cfg: cfg, failed: map[ids.GroupID]*failedRound{}}
+	c := &Cleaner{cfg: cfg, failed: map[ids.GroupID]*failedRound{}}
+	c.limits.superseding = map[*hosting.Replica]float64{}
+	c.spread.rate = c.spreadRate
+	return c
 }
 
 // CleanerStats counts the work of a Cleaner and its Sweeper since they were created.
 type CleanerStats struct {
 	Passes, Steps, Failures              int64
 	ReadBytes, AppendedBytes, FreedBytes int64
+	// Throttled is for how long any producer was paused.
+	Throttled time.Duration
 }
 
 // Stats returns the counters.
 func (c *Cleaner) Stats() CleanerStats {
 	return CleanerStats{c.passes.Load(), c.steps.Load(), c.failures.Load(), c.read.Load(), c.appended.Load(),
-		c.cfg.Sweeper.Freed()}
+		c.cfg.Sweeper.Freed(), c.limits.throttle.Paused()}
 }
 
 // CleanStatus describes the compaction of a partition that this node leads.
@@ -147,11 +154,15 @@ func (c *Cleaner) Clean(ctx context.Context) {
 	var waiting []*hosting.Replica
 	defer c.cfg.Scheduler.SetBehind(iosched.Compaction, 0)
 	for looked := (time.Time{}); ctx.Err() == nil; {
-		if looked.IsZero() || time.Since(looked) >= c.cfg.Every {
+		surveys := looked.IsZero() || time.Since(looked) >= c.cfg.Every
+		if surveys {
 			waiting, looked = c.survey(waiting), time.Now()
 			c.cfg.Scheduler.SetBehind(iosched.Compaction, c.space.behind())
 		}
 		waiting = slices.DeleteFunc(waiting, func(r *hosting.Replica) bool { return c.admit(ctx, r) })
+		if surveys {
+			c.limitProducers(waiting)
+		}
 		paused := 0
 		c.jobs = slices.DeleteFunc(c.jobs, func(j *cleanJob) bool {
 			if j.r.Loading.Load() > 0 {
@@ -188,6 +199,7 @@ func (c *Cleaner) survey(waiting []*hosting.Replica) []*hosting.Replica {
 		if r.SpareRecent(time.Now(), c.space.recent); r.Group.Status().State != replica.Leader {
 			continue
 		}
+		c.space.led = append(c.space.led, r)
 		f := c.failed[r.Group.ID()]
 		if f != nil {
 			failed[r.Group.ID()] = f
@@ -242,7 +254,7 @@ func (c *Cleaner) begin(ctx context.Context, r *hosting.Replica, keyBytes int64)
 		return nil, nil
 	}
 	j := &cleanJob{c: c, ctx: ctx, r: r, term: term, settings: r.Settings(), keyBytes: keyBytes, began: time.Now()}
-	j.pacer.limits = c.cfg.Limits
+	j.start, j.pacer.rate = startOfRound(r), c.configuredRate
 	if r.CleansInSteps() {
 		j.round = r.BeginRound(now, keyBytes, c.cfg.InflatedBytesMax)
 	}
@@ -257,12 +269,25 @@ func (c *Cleaner) advance(j *cleanJob, failedBefore bool) (done bool, err error)
 	if now := c.situation(j.r); j.round == nil {
 		done, err = true, c.wholePass(j, now, failedBefore)
 	} else {
+		began, worked := time.Now(), c.workedBytes()
 		done, err = j.step(now)
+		if err == nil {
+			c.limits.noteWork(c.workedBytes()-worked, time.Since(began))
+		}
 	}
 	if done && err == nil {
+		c.limits.noteRound(j.r, j.start)
 		c.passes.Add(1)
 	}
 	return done, err
+}
+
+func (c *Cleaner) workedBytes() int64 { return c.read.Load() + c.appended.Load() }
+
+// configuredRate returns log.cleaner.io.max.bytes.per.second.
+func (c *Cleaner) configuredRate() float64 {
+	_, rate := c.cfg.Limits()
+	return rate
 }
 
 // CleanIfDue runs one whole round on a leader, if its partition needs cleaning.

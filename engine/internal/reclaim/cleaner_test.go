@@ -10,11 +10,11 @@ import (
 func TestPacer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		start := time.Now()
-		p := pacer{limits: func() (int64, float64) {
+		p := pacer{rate: func() float64 {
 			if time.Since(start) < 20*time.Second {
-				return 0, 1000
+				return 1000
 			}
-			return 0, 1e9
+			return 1e9
 		}}
 		for range 100 {
 			_ = p.spend(t.Context(), 100)

@@ -27,6 +27,8 @@ const (
 	garbageOfDirty = 0.75
 	// recentBytesLeast may be recent however small the partitions and the WAL are.
 	recentBytesLeast = 1 << 20
+	// spreadSeconds is the least time in which the cleaner rewrites all needed records; see spreadRate.
+	spreadSeconds = 4
 )
 
 // walShare returns the part of the WAL's present entries that would stay in the WAL after the largest pass.
@@ -40,6 +42,23 @@ func (c *Cleaner) walShare() float64 {
 
 // boundsPeak reports whether the cleaner limits the surplus by the needed bytes.
 func (c *Cleaner) boundsPeak() bool { return c.cfg.WALBytes != nil && !mutant.UnboundedPeak.On() }
+
+// compactsLate reports whether a topic's configs ask for more surplus than the bound allows.
+func compactsLate(r *hosting.Replica) bool {
+	s := r.Settings()
+	return s.MinCompactionLagMS > 0 || s.MinDirtyRatio > 0.5
+}
+
+// spreadRate returns the bytes per second that the steps may append. The space of the records that a step replaces
+// returns about a second later, so a faster cleaner would hold a small partition twice. The WAL has room for a part of
+// those copies.
+func (c *Cleaner) spreadRate() float64 {
+	if !c.boundsPeak() {
+		return math.MaxFloat64
+	}
+	_, budget := c.cfg.WALBytes()
+	return float64(max(c.space.needed+c.space.other/2, 2*budget, recentBytesLeast)) / spreadSeconds
+}
 
 // recentBytesMax returns the size of the recent records that the bound allows all partitions together. A burst
 // stays recent at least until the next survey, so that a round does not begin in the middle of it.

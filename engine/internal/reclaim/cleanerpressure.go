@@ -25,6 +25,8 @@ type space struct {
 	inWAL    int64   // the bytes of the partitions that the WAL holds in any case
 	least    int64   // the uncleaned bytes that each partition may have, however small it is
 	margin   int64   // the part of other that does not count toward the bound
+
+	led []*hosting.Replica // the partitions that this node leads
 }
 
 const (
@@ -56,6 +58,9 @@ func (c *Cleaner) measureSpace(compacted []*hosting.Replica) {
 	for i, r := range compacted {
 		needed, other := r.Reclaimable(r.Bytes())
 		s.needed, s.other, mayBeRecent[i] = s.needed+needed, s.other+other, min(other, r.Settings().SegmentBytes)
+		if compactsLate(r) {
+			s.margin += other
+		}
 		s.inWAL += int64(s.walShare * float64(r.HotBytes()))
 	}
 	if len(compacted) > 0 {
@@ -67,7 +72,8 @@ func (c *Cleaner) measureSpace(compacted []*hosting.Replica) {
 		s.slack = max(s.slack, free/2, 0) + s.other
 		recent := min(s.slack/allowanceDivisor, c.recentBytesMax(&s))
 		s.recent = fairShare(max(recent, c.cfg.RecentBytesMin), mayBeRecent)
-		s.least, s.margin = c.cfg.RecentBytesMin/2/int64(len(compacted)), s.inWAL+2*c.cfg.RecentBytesMin
+		s.least = c.cfg.RecentBytesMin / 2 / int64(len(compacted))
+		s.margin += s.inWAL + 2*c.cfg.RecentBytesMin
 		s.each = max(s.slack/allowanceDivisor/int64(len(compacted)), 1)
 	}
 	c.space = s

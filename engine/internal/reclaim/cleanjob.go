@@ -24,6 +24,7 @@ type cleanJob struct {
 	keyBytes int64
 	round    *partition.Round // nil below cluster level 10
 	began    time.Time
+	start    roundStart
 	pacer    pacer
 
 	pending      []submitted // the entries that are being committed, oldest first
@@ -58,6 +59,9 @@ func (j *cleanJob) pace(bytes int) error {
 // append submits an entry of a step. It waits for the step's first entry, which no other entry may overtake.
 func (j *cleanJob) append(entry []byte, first bool) error {
 	if err := j.pacer.spend(j.ctx, len(entry)); err != nil {
+		return err
+	}
+	if err := j.c.spread.spend(j.ctx, len(entry)); err != nil {
 		return err
 	}
 	if err := j.settle(pendingPieces*j.c.cfg.PieceBytes - len(entry)); err != nil {
@@ -158,18 +162,18 @@ func (j *cleanJob) step(now *partition.Situation) (done bool, err error) {
 	})
 }
 
-// pacer enforces the configured limit on the rate of a round. The time of the round's work counts toward the wait.
+// pacer limits a rate in bytes per second. The time of the caller's work counts toward the wait.
 type pacer struct {
-	limits func() (keyBytes int64, bytesPerSecond float64)
-	owed   float64 // the bytes that the time so far does not cover; negative for a small credit
-	at     time.Time
+	rate func() float64
+	owed float64 // the bytes that the time so far does not cover; negative for a small credit
+	at   time.Time
 }
 
 // spend waits in steps of at most a second, so that a new limit applies at once.
 func (p *pacer) spend(ctx context.Context, bytes int) error {
 	const creditSeconds = 0.05
 	for added := float64(bytes); ; added = 0 {
-		_, rate := p.limits()
+		rate := p.rate()
 		p.owed, p.at = max(p.owed-rate*time.Since(p.at).Seconds(), -rate*creditSeconds)+added, time.Now()
 		if p.owed <= 0 {
 			return ctx.Err()

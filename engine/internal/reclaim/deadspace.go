@@ -4,7 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
+
+	"dyno/internal/iosched"
 )
 
 // Punching the holes of shared segments can take seconds, during which the WAL would outgrow its budget. An Offloader
@@ -13,7 +16,7 @@ import (
 //
 // If freeing space takes long while the dead space nears its bound, the Offloader reports that pressure to the
 // scheduler, which gives the work more of the disk and slows the producers. Dead space that cannot be freed never slows
-// them.
+// them. A merge that falls behind gets more of the disk too.
 
 // collectDelayMax is how long the second goroutine may run before the pressure counts. Punching holes is usually done
 // by then.
@@ -31,6 +34,7 @@ func (o *Offloader) collect(ctx context.Context) error {
 	if running := o.collected != nil && len(o.collected) == 0; running && !urgent {
 		if time.Since(o.collectedAt) >= collectDelayMax {
 			o.cfg.Scheduler.SetDeadSpace(shared.Pressure())
+			o.lag.set(&o.lag.merge, shared.Stats().MergeLag, o.cfg.Scheduler)
 		}
 		return nil
 	}
@@ -62,8 +66,25 @@ func (o *Offloader) awaitCollect() (err error) {
 		o.stopCollect()
 		err, o.collected = <-o.collected, nil
 		o.cfg.Scheduler.SetDeadSpace(0)
+		o.lag.set(&o.lag.merge, 0, o.cfg.Scheduler)
 	}
 	return err
+}
+
+// reclaimLag holds how far merging and erasing are behind. They share one class of the scheduler.
+type reclaimLag struct {
+	mu           sync.Mutex
+	merge, erase float64
+}
+
+// set changes one of the fields, and tells the scheduler the higher value.
+func (l *reclaimLag) set(field *float64, lag float64, disk *iosched.Scheduler) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if *field != lag {
+		*field = lag
+		disk.SetBehind(iosched.Reclaim, max(l.merge, l.erase))
+	}
 }
 
 // collectUntil frees space until no work remains or stop returns true. It does not wrap errors, so that callers do not
@@ -89,10 +110,11 @@ func (o *Offloader) collectUntil(thorough bool, reserve *Reserve, stop func() bo
 const overheadSegments, deadSegmentsMin = 3, 4
 
 // DeadBytesMax returns the dead space in shared segments at which the node uses the WAL's budget plus twice the
-// retained bytes. The batches in the WAL are part of its budget, so they allow twice their size. DeadBytesMax is safe
-// for concurrent use.
+// retained bytes. The batches in the WAL are part of its size, so they allow twice their size. DeadBytesMax is safe for
+// concurrent use.
 func (o *Offloader) DeadBytesMax() int64 {
-	allowed := -overheadSegments * o.cfg.SegmentBytes
+	overBudget := max(o.cfg.WAL.Size()-o.cfg.BudgetBytes, 0)
+	allowed := -overheadSegments*o.cfg.SegmentBytes - overBudget
 	var shared int64
 	for _, r := range o.cfg.Replicas.List() {
 		files := r.Files.Usage()

@@ -265,13 +265,14 @@ func (e *Eraser) hurry(ctx context.Context) (stop func()) {
 		within = min(within, e.within(d.LagMS))
 	}
 	rise := max(within/hurryDivisor, hurrySteps*erasePoll)
+	lag := &e.cfg.Offloader.lag
 	ctx, cancel := context.WithCancel(ctx)
 	var steps sync.WaitGroup
 	steps.Go(func() {
 		for running := true; running; running = sleep.For(ctx, min(rise/hurrySteps, time.Minute)) {
-			disk.SetBehind(iosched.Reclaim, float64(time.Since(due))/float64(rise))
+			lag.set(&lag.erase, float64(time.Since(due))/float64(rise), disk)
 		}
-		disk.SetBehind(iosched.Reclaim, 0)
+		lag.set(&lag.erase, 0, disk)
 	})
 	return func() {
 		cancel()

@@ -103,6 +103,7 @@ type Offloader struct {
 	collected   chan error // capacity 1; receives the result of the second goroutine; nil if there is none
 	stopCollect context.CancelFunc
 	collectedAt time.Time // when the second goroutine was started
+	lag         reclaimLag
 }
 
 // Stats counts the work of an Offloader since it was created.
