@@ -270,7 +270,9 @@ func (p *Partition) withGeneration(files []LogFile) (out []LogFile) {
 	if g.horizon <= start {
 		return files
 	}
-	for _, piece := range g.from(start) {
+	pieces := g.from(start)
+	out = make([]LogFile, 0, len(pieces)+len(files))
+	for _, piece := range pieces {
 		if !piece.empty() {
 			out, start = append(out, LogFile{start, piece.end, piece.maxMS, piece.bytes}), piece.end
 		}

@@ -99,6 +99,7 @@ type ageRun struct {
 	rests   []sample // the idle work after a quarter of the epochs, and after the last epoch
 	// fullest is the moment at which a disk was closest to its bound, or furthest beyond it.
 	fullest diskUse
+	bounds  []pastBound // of the last freeingTime, oldest first
 }
 
 // Age runs a generated workload, and checks that the nodes' resources follow the live data and not the history; see
@@ -136,6 +137,9 @@ func (r *ageRun) newCluster() (*cluster, error) {
 	c.limits = engine.Limits{MemoryBytes: memory.LimitMin, RetentionEvery: 500 * time.Millisecond}
 	c.configure = func(cfg *engine.Config) {
 		cfg.WAL.SegmentBytes, cfg.WAL.BudgetBytes = r.scale.segmentBytes, r.scale.budgetBytes
+		if r.cfg.Kind == aging.Saturating { // a cached entry would keep alive a request that exceeds the whole cache
+			cfg.WAL.TailBytes = 1
+		}
 		// The scrub's work follows the stored data, so it levels off only in the kinds that keep no records.
 		cfg.Scrub.Every, cfg.Scrub.Off = time.Minute, r.cfg.Kind != aging.Steady && r.cfg.Kind != aging.Visiting
 	}
@@ -208,7 +212,7 @@ func (r *ageRun) runEpoch(ctx context.Context) error {
 		return err
 	}
 	r.measureState(&s)
-	err := r.measureRestarts(ctx, &s)
+	err := r.measureQuietRestarts(ctx, &s)
 	r.samples = append(r.samples, s)
 	if len(r.samples) == (r.cfg.Epochs+2)/4 || len(r.samples) == r.cfg.Epochs {
 		r.rests = append(r.rests, sample{stored: s.stored, idle: r.measureIdleWork(ctx)})

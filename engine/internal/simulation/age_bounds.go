@@ -1,11 +1,13 @@
 package simulation
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"dyno/internal/aging"
 )
@@ -213,13 +215,29 @@ func (u diskUse) String() string {
 		u.used, u.bound, u.stored)
 }
 
+// freeingTime is the time that a node has to free the space of deleted records. A deletion lowers the bound at once.
+const freeingTime = 3 * time.Second
+
+// pastBound is the bound on disk use at one moment.
+type pastBound struct {
+	at    time.Time
+	bytes int64
+}
+
+// recentBound records the present bound, and returns the highest bound of the last freeingTime.
+func (r *ageRun) recentBound(bytes int64) int64 {
+	r.bounds = slices.DeleteFunc(r.bounds, func(b pastBound) bool { return time.Since(b.at) > freeingTime })
+	r.bounds = append(r.bounds, pastBound{time.Now(), bytes})
+	return slices.MaxFunc(r.bounds, func(a, b pastBound) int { return cmp.Compare(a.bytes, b.bytes) }).bytes
+}
+
 // watchDisks updates the field fullest, from the second epoch on.
 func (r *ageRun) watchDisks() {
 	if len(r.samples) == 0 {
 		return
 	}
 	stored := r.load.Stored()
-	bound := r.scale.budgetBytes + 2*stored.Bytes + stored.CompactedBytes*5/2
+	bound := r.recentBound(r.scale.budgetBytes + 2*stored.Bytes + stored.CompactedBytes*5/2)
 	for _, n := range r.c.founders {
 		if used := n.usedBytes(); used*r.fullest.bound >= r.fullest.used*bound {
 			r.fullest = diskUse{r.load.Counts().Rounds, n.id, used, bound, stored}

@@ -149,6 +149,20 @@ type restart struct {
 // loadTime is the time in which the replicas of serving nodes elect leaders, and the coordinators load their state.
 const loadTime = 500 * time.Millisecond
 
+// measureQuietRestarts repeats measureRestarts if a round of compaction on the aged nodes has added its allocations.
+func (r *ageRun) measureQuietRestarts(ctx context.Context, s *sample) error {
+	const attemptsMax, roundBytesMin, roundTime = 3, 1 << 20, 5 * time.Second
+	for attempt := 1; ; attempt++ {
+		read := r.c.meter.read.Load()
+		err := r.measureRestarts(ctx, s)
+		quiet := r.cfg.Kind != aging.Compacting || r.c.meter.read.Load()-read < roundBytesMin
+		if err != nil || quiet || attempt == attemptsMax {
+			return err
+		}
+		sleep.For(ctx, roundTime)
+	}
+}
+
 // measureRestarts starts a second cluster on copies of the disks, as a power cut would leave them. It then stops that
 // cluster and starts it again. The aged nodes keep running, and thus keep what they have leaked.
 func (r *ageRun) measureRestarts(ctx context.Context, s *sample) error {
@@ -157,8 +171,10 @@ func (r *ageRun) measureRestarts(ctx context.Context, s *sample) error {
 		return err
 	}
 	c.diskLimits = nil // the aged nodes would catch up during a slow start
+	// Background work is not a part of the start.
+	c.configs["log.cleaner.io.max.bytes.per.second"] = "1"
 	scaled := c.configure
-	c.configure = func(cfg *engine.Config) { // background work is not a part of the start
+	c.configure = func(cfg *engine.Config) {
 		scaled(cfg)
 		cfg.WAL.SortAfter, cfg.Limits.RetentionEvery, cfg.Scrub.Off = time.Hour, time.Hour, true
 	}
