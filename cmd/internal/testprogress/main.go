@@ -9,6 +9,7 @@ package main
 
 import (
 	"bufio"
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -124,10 +125,14 @@ func (p *printer) handle(line []byte) {
 		output[e.Test] = append(output[e.Test], e.Output...)
 	case ended && e.Test == "":
 		p.endPackage(e, output)
-	case ended && e.Action != "fail":
+	case ended && e.Action != "fail" && !hasPanic(output[e.Test]):
 		delete(output, e.Test)
 	}
 }
+
+// hasPanic reports whether a test's output includes a panic. go test attributes the panic of a timeout to the test that
+// has printed last, which may have passed.
+func hasPanic(output []byte) bool { return bytes.Contains(output, []byte("\npanic: ")) }
 
 func (p *printer) endPackage(e event, output map[string][]byte) {
 	delete(p.running, e.Package)

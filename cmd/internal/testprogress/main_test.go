@@ -33,6 +33,8 @@ func TestProgress(t *testing.T) {
 			after(30*time.Second, event{"output", "slow", "A", "fine\n"}, event{"pass", "slow", "A", ""},
 				event{"output", "slow", "B", "=== RUN B\n"}, event{"output", "slow", "B", "wrong\n"},
 				event{"fail", "slow", "B", ""}, event{"output", "slow", "C", "panic\n"},
+				event{"output", "slow", "D", "--- PASS: D\n"}, event{"output", "slow", "D", "panic: timed out\n"},
+				event{"pass", "slow", "D", ""},
 				event{"output", "slow", "", "leak\nFAIL slow\n"}, event{"fail", "slow", "", ""})
 		}()
 		var out strings.Builder
@@ -43,6 +45,8 @@ syntax error
   41s  running: slow
 wrong
 panic
+--- PASS: D
+panic: timed out
 leak
   51s  FAIL slow
   51s  1 packages passed, 1 failed: slow
