@@ -1,11 +1,11 @@
 package store
 
 import (
-	"bufio"
 	"encoding/binary"
 	"errors"
 	"hash/crc32"
 	"io"
+	"sync"
 )
 
 // An index file is a sequence of checksummed, 8-byte aligned records called frames; see doc.go.
@@ -72,36 +72,6 @@ func parseHeader(h []byte, pos int64) (f frame, length int64, err error) {
 	return f, length, nil
 }
 
-// readFrame reads the frame at pos from r, which must be positioned there. It returns errFrame if the bytes are not a
-// valid frame, io.EOF at the end of the file, or a disk error.
-func readFrame(r io.Reader, pos int64) (frame, error) {
-	var head [frameHeaderBytes]byte
-	if n, err := io.ReadFull(r, head[:]); err != nil {
-		if err == io.ErrUnexpectedEOF && n > 0 {
-			err = errFrame
-		}
-		return frame{}, err
-	}
-	f, length, err := parseHeader(head[:], pos)
-	if err != nil {
-		return f, err
-	}
-	if f.body, err = readBody(r, length); err != nil {
-		return f, err
-	}
-	crc := crc32.Update(crc32.Checksum(head[4:], castagnoli), castagnoli, f.body)
-	if int64(len(f.body)) != length || crc != binary.BigEndian.Uint32(head[:]) {
-		return f, errFrame
-	}
-	pad := align(length) - length
-	if _, err := io.CopyN(io.Discard, r, pad); err == io.EOF {
-		return f, errFrame
-	} else if err != nil {
-		return f, err
-	}
-	return f, nil
-}
-
 // parseFrame decodes the frame at the start of b, which was read from position pos. The body points into b.
 func parseFrame(b []byte, pos int64) (f frame, ok bool) {
 	if len(b) < frameHeaderBytes {
@@ -115,32 +85,79 @@ func parseFrame(b []byte, pos int64) (f frame, ok bool) {
 	return f, crc32.Checksum(b[4:frameHeaderBytes+length], castagnoli) == binary.BigEndian.Uint32(b)
 }
 
-// readBody reads length bytes, or fewer at the end of the file. The length may be corrupt, so for a large length the
-// buffer grows only as data is read.
-func readBody(r io.Reader, length int64) ([]byte, error) {
-	if length > 1<<20 {
-		return io.ReadAll(io.LimitReader(r, length))
+// frameReader reads consecutive frames through one buffer, which grows to the size of the largest frame.
+type frameReader struct {
+	file     io.ReaderAt
+	pos, end int64 // the part of the file that has not been decoded
+	buffer   []byte
+	rest     []byte // the part of buffer that holds the bytes from pos
+}
+
+// next returns errFrame if no valid frame follows, or a disk error.
+func (r *frameReader) next() (frame, error) {
+	if err := r.fill(frameHeaderBytes); err != nil {
+		return frame{}, err
 	}
-	b := make([]byte, length)
-	n, err := io.ReadFull(r, b)
-	if err == io.EOF || err == io.ErrUnexpectedEOF {
-		err = nil
+	_, length, err := parseHeader(r.rest, r.pos)
+	if err != nil {
+		return frame{}, err
 	}
-	return b[:n], err
+	if err := r.fill(align(frameHeaderBytes + length)); err != nil {
+		return frame{}, err
+	}
+	fr, ok := parseFrame(r.rest, r.pos)
+	if !ok {
+		return frame{}, errFrame
+	}
+	r.rest = r.rest[fr.end()-r.pos:]
+	r.pos = fr.end()
+	return fr, nil
+}
+
+// fill reads until rest has at least n bytes. It returns errFrame if the file ends earlier.
+func (r *frameReader) fill(n int64) error {
+	if int64(len(r.rest)) >= n {
+		return nil
+	}
+	if n > r.end-r.pos {
+		return errFrame
+	}
+	if int64(len(r.buffer)) < n {
+		r.buffer = make([]byte, n)
+	}
+	window := r.buffer[:min(int64(len(r.buffer)), r.end-r.pos)]
+	kept := copy(window, r.rest)
+	read, err := r.file.ReadAt(window[kept:], r.pos+int64(kept))
+	r.rest = window[:kept+read]
+	switch {
+	case int64(len(r.rest)) >= n:
+		return nil
+	case err == io.EOF:
+		return errFrame
+	}
+	return err
 }
 
 // frameAt reads the frame at pos. length is its size on disk, including padding.
 func frameAt(f io.ReaderAt, pos, length int64) (frame, error) {
-	return readFrame(io.NewSectionReader(f, pos, length), pos)
+	r := frameReader{file: f, pos: pos, end: pos + length}
+	return r.next()
 }
+
+const scanBufferBytes = 256 << 10
+
+// scanBuffers keeps a start from allocating a buffer for the last index of each partition.
+var scanBuffers = sync.Pool{New: func() any { return new([scanBufferBytes]byte) }}
 
 // scanFrames calls the visit callback for each frame of a file in order, until the callback fails or no valid frame
 // follows. It returns the position after the last frame that was visited successfully.
 func scanFrames(f io.ReaderAt, size int64, visit func(frame) error) (end int64, err error) {
-	r := bufio.NewReaderSize(io.NewSectionReader(f, 0, size), int(min(256<<10, size)))
+	buffer := scanBuffers.Get().(*[scanBufferBytes]byte)
+	defer scanBuffers.Put(buffer)
+	r := frameReader{file: f, end: size, buffer: buffer[:]}
 	for {
-		fr, err := readFrame(r, end)
-		if err == io.EOF || errors.Is(err, errFrame) {
+		fr, err := r.next()
+		if errors.Is(err, errFrame) {
 			return end, nil
 		}
 		if err != nil {

@@ -11,7 +11,7 @@ type indexScan struct {
 	// The summary of the file has no runs, because only checkpoints and the seal store them.
 	file       file
 	uses       segmentUses
-	checkpoint *checkpoint // the last checkpoint
+	checkpoint *checkpoint // the last checkpoint, without the caller's state
 	seal       *seal       // nil unless the last frame is a seal
 	end        int64       // the position after the last valid frame
 }
@@ -68,7 +68,7 @@ func (s *indexScan) visit(fr frame) error {
 		if !ok || !c.sum.same(&f.sum) || c.first > f.id.first {
 			return bad("checkpoint does not match the preceding entries")
 		}
-		s.checkpoint = &c
+		s.checkpoint = &checkpoint{first: c.first, sum: c.sum}
 		f.noteCheckpoint(fr.pos, fr.end()-fr.pos)
 		f.idxBytes = fr.end()
 	case fr.kind == kindSeal: // takes effect only once a later file has a checkpoint

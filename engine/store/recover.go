@@ -12,7 +12,6 @@ import (
 
 	"dyno/internal/iosched"
 	"dyno/internal/mutant"
-	"dyno/wal/vfs"
 )
 
 // Open opens or creates the log in o.Dir. It finds the last checkpoint, durably removes everything that the checkpoint
@@ -144,7 +143,7 @@ func (l *Log) readTail(name fileID) (*indexScan, error) {
 	// If a process was killed while syncing a checkpoint, the checkpoint may be only in the page cache. The log relies
 	// on the checkpoint from now on, so sync it first. If an earlier sync failed, the checkpoint may stay in the page
 	// cache and never reach the disk, so read with direct I/O.
-	disk := &vfs.OnDisk{File: h.idx}
+	disk := uncached{h.idx}
 	if err := h.idx.Datasync(); err != nil {
 		return nil, err
 	}

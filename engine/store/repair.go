@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"math"
 	"slices"
+	"sync"
 	"syscall"
 
 	"dyno/engine/ids"
@@ -83,9 +84,17 @@ func (it *item) damage(f *file, err error) *CorruptError {
 // uncached is a file that is read with direct I/O.
 type uncached struct{ vfs.File }
 
+// directReaders keeps the aligned buffers of uncached.
+var directReaders = sync.Pool{New: func() any { return new(vfs.OnDisk) }}
+
 // ReadAt implements io.ReaderAt.
 func (u uncached) ReadAt(p []byte, off int64) (int, error) {
-	return (&vfs.OnDisk{File: u.File}).ReadAt(p, off)
+	disk := directReaders.Get().(*vfs.OnDisk)
+	disk.File = u.File
+	n, err := disk.ReadAt(p, off)
+	disk.File = nil
+	directReaders.Put(disk)
+	return n, err
 }
 
 // checkIndex reads all frames of a file's index that the checkpoint covers.

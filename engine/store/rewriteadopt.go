@@ -252,7 +252,7 @@ func (l *Log) readHollowed(name string, f *file) (next *file, holes []wal.Extent
 	if err = cmp.Or(err, idx.Datasync()); err != nil {
 		return nil, nil, err
 	}
-	s, err := scanIndex(f, &vfs.OnDisk{File: idx}, size)
+	s, err := scanIndex(f, uncached{idx}, size)
 	if err != nil {
 		return nil, nil, err
 	}

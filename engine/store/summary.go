@@ -3,6 +3,7 @@ package store
 import (
 	"encoding/binary"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -139,6 +140,7 @@ func (d *fieldReader) summary() (s summary) {
 		d.bad = true
 		return s
 	}
+	s.runs = slices.Grow(s.runs, int(n))
 	for ; n > 0; n-- {
 		s.runs = append(s.runs, run{ids.LogIndex(d.u64()), ids.Term(d.u64()), ids.Offset(d.u64())})
 	}
