@@ -55,6 +55,7 @@ func (n *Node) heapOwners(log wal.Usage, files storeUsage) (l usage.Ledger) {
 	l.Add("peer_reads", n.peerReadBytes(), 0)
 	l.Add("wal_writes", log.FrameBytes, 0)
 	l.Add("segment_copy", log.ImageBytes, 0)
+	l.Add("segment_sorts", log.PackingBytes, 0)
 	l.Add("compaction_keys", n.cleaner.KeyBytes(), b.Keys)
 	pieces, piecesMax := partition.PieceCacheBytes()
 	l.Add("compaction_cache", pieces, piecesMax)

@@ -235,6 +235,9 @@ func (v View) writePacked(ctx context.Context, name string, seq uint64, plan lay
 		return err
 	}
 	buf := vfs.Aligned(int(max(min(data, plan.bufferBytes), int64(len(plan.head)))))
+	held := plan.heapBytes(buf, r.isPacked)
+	v.log.counters.packingBytes.Add(held)
+	defer v.log.counters.packingBytes.Add(-held)
 	err = c.write(buf[:copy(buf, plan.head)])
 	for len(sources) > 0 && err == nil {
 		var n int64

@@ -39,7 +39,7 @@ type counters struct {
 	writes, syncs, syncTime, syncMax, confirms     atomic.Int64
 	segmentsMade, segmentsReused, moved, refused   atomic.Int64
 	restTime, packedBytes, writeTime               atomic.Int64
-	arenaBytes, imageBytes                         atomic.Int64 // see Usage
+	arenaBytes, imageBytes, packingBytes           atomic.Int64 // see Usage
 }
 
 func (c *counters) synced(d time.Duration) {
