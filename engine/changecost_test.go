@@ -9,6 +9,9 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+	"weak"
+
+	"github.com/twmb/franz-go/pkg/kadm"
 
 	"dyno/engine/ids"
 	"dyno/engine/kafka"
@@ -164,6 +167,24 @@ func TestDeletedPartitionsKeepNoHeap(t *testing.T) {
 		t.Logf("a deleted partition keeps %d bytes", kept)
 		if kept > keptBytesMax {
 			t.Errorf("a deleted partition keeps %d bytes of heap, want at most %d", kept, keptBytesMax)
+		}
+	})
+}
+
+// The parts that list the replicas at a node's start must not keep them after their deletion.
+func TestPartitionFromBeforeStartIsFreed(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		c := newTestCluster(t, 3)
+		c.topic("t", 1, 3)
+		putMany(c, "t", 1, 10, 10, noProducer)
+		c.stop(1)
+		c.start(1)
+		state := weak.Make(c.localReplica(1, "t").Partition)
+		deleted, err := kadm.NewClient(c.client()).DeleteTopics(c.ctx(), "t")
+		wantErr(t, "delete", cmp.Or(err, deleted.Error()), nil)
+		pass(time.Minute) // until the periodic work has replaced its lists
+		if liveHeap(); state.Value() != nil {
+			t.Error("the deleted partition is still in the heap")
 		}
 	})
 }

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+	"weak"
 
 	"dyno/engine/ids"
 	"dyno/engine/internal/lifecycle"
@@ -54,7 +55,7 @@ func NewReadiness(cfg *Config, repairStalled func(ids.GroupID) bool) *Readiness 
 
 // catchUp waits until one replica has applied a recent commit index of its leader.
 type catchUp struct {
-	group      *multiraft.Group
+	group      weak.Pointer[multiraft.Group] // the map of the Readiness must not keep a deleted replica alive
 	done       atomic.Bool
 	leaderless time.Time // since when every check has found no leader; zero if the last check found a leader
 
@@ -64,14 +65,16 @@ type catchUp struct {
 }
 
 func startCatchUp(g *multiraft.Group) *catchUp {
-	c := &catchUp{group: g}
+	c := &catchUp{group: weak.Make(g)}
 	c.ask(g.Status().Applied)
 	return c
 }
 
 func (c *catchUp) ask(applied ids.LogIndex) {
 	c.asked, c.applied = time.Now(), applied
-	c.group.BeginReadIndex(c)
+	if g := c.group.Value(); g != nil {
+		g.BeginReadIndex(c)
+	}
 }
 
 // ReadReady implements replica.ReadWaiter. An error means that the replica has stopped, so it cannot catch up.
@@ -132,7 +135,7 @@ func (r *Readiness) isBehind(p *metadata.Partition) bool {
 	if !atStart {
 		return !inSync && !r.Health.Of(p.Leader).Down()
 	}
-	if c == nil || c.group != local.Group { // the replica has opened, or was reopened after a repair
+	if c == nil || c.group.Value() != local.Group { // the replica has opened, or was reopened after a repair
 		c = startCatchUp(local.Group)
 		r.catchUps[p.Group] = c
 	}
