@@ -407,6 +407,9 @@ func (n *Node) register() error {
 
 func (n *Node) openReplicas() (err error) {
 	n.newOffloader()
+	if err := n.offloader.CheckReplay(n.cfg.Limits.MemoryBytes); err != nil {
+		return err
+	}
 	replay := n.offloader.BeginReplay()
 	cfg := hosting.Config{
 		Node: n.dir.Node, Storage: n.storage, Raft: n.raft, Variant: n.variant,

@@ -167,3 +167,30 @@ func TestStartWithTooManyEntries(t *testing.T) {
 		}
 	})
 }
+
+// A replay that can offload nothing would keep all entries in memory, so the start waits for space instead.
+func TestStartWithTooManyEntriesOnFullDisk(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		const records = 8 * tinyEntries / tinyPartitions
+		b := newTestNode(t, largeLog)
+		b.topic("t", tinyPartitions)
+		if _, err := b.appendTiny(records); err != nil {
+			t.Fatal(err)
+		}
+		b.close()
+		smallIndex(&b.cfg)
+		b.cfg.Limits.MemoryBytes = 8 * b.cfg.walIndexBytes
+		disk := b.cfg.FS.(*vfs.Mem)
+		disk.SetRoom(64 << 10)
+		if n, err := openOnce(b.cfg); err == nil {
+			t.Fatal("the node has started", n.Close())
+		} else if !IsDiskFull(err) || !strings.Contains(err.Error(), "do not fit into the memory limit") {
+			t.Fatal(err)
+		}
+		disk.SetRoom(1 << 30)
+		b.open()
+		if err := b.checkTiny(records); err != nil {
+			t.Fatal(err)
+		}
+	})
+}

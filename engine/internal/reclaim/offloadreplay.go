@@ -3,6 +3,8 @@ package reclaim
 import (
 	"context"
 	"errors"
+	"fmt"
+	"syscall"
 
 	"dyno/engine/ids"
 	"dyno/engine/internal/hosting"
@@ -24,6 +26,24 @@ type Replay struct {
 	keepMax ids.LogIndex     // the entries that a replica may keep in memory once it is open
 	failed  *hosting.Replica // the last replica that could not be offloaded
 	err     error
+}
+
+// fileEntryBytes is about the disk space of a small batch's entry in a partition's index.
+const fileEntryBytes = 10
+
+// CheckReplay returns ENOSPC if the WAL's entries fit neither into half of a memory limit nor onto the disk. A replay
+// would then run out of memory, so the node must wait for free space.
+func (o *Offloader) CheckReplay(memoryBytes int64) error {
+	if o.cfg.Index.cost() <= memoryBytes/2 {
+		return nil
+	}
+	entries, _ := o.cfg.WAL.Live()
+	free, err := o.cfg.Reserve.FS.Free(o.cfg.Reserve.Dir)
+	if needed := entries * fileEntryBytes; err == nil && free < needed {
+		return fmt.Errorf("the WAL's %d entries do not fit into the memory limit, and the disk has only %d of the %d "+
+			"bytes that their indexes need; free space or raise the limit: %w", entries, free, needed, syscall.ENOSPC)
+	}
+	return nil
 }
 
 // BeginReplay prepares the start of a node. No round may run until Replay.End has returned.
