@@ -22,7 +22,8 @@ type peakLoad struct {
 	nodes, partitions int
 	diskRate          float64 // the disk's limit in bytes per second; 0 for none
 	// outruns is true if the producers are faster than compaction on that disk. They are then slowed from the second
-	// round of updates on, so the load is longer, and the peak counts only in its last third.
+	// round of updates on, so the load is longer, and the peak counts only in its last third. Its live data and its
+	// WAL are larger too, because the few megabytes that any node spares would otherwise fill the margin of the bound.
 	outruns bool
 }
 
@@ -35,6 +36,13 @@ const (
 	peakTicks   = 5 * peakKeys / peakRecords
 )
 
+func (l peakLoad) scale() int {
+	if l.outruns {
+		return 2
+	}
+	return 1
+}
+
 // run returns an error if a node's disk exceeds the documented bound, or if a key has lost its last value.
 func (l peakLoad) run(t *testing.T) error {
 	return onRepairBed(t, l.nodes, func(b *repairBed) error {
@@ -46,16 +54,16 @@ func (l peakLoad) run(t *testing.T) error {
 		random, last := rand.New(rand.NewPCG(1, 2)), map[string]byte{}
 		var peak int64
 		began := time.Now()
-		ticks, steadyFrom := peakTicks, 0
+		keys, ticks, steadyFrom := l.scale()*peakKeys, l.scale()*peakTicks, 0
 		if l.outruns {
-			ticks, steadyFrom = peakTicks*3/2, peakTicks
+			ticks, steadyFrom = ticks*3/2, ticks
 		}
 		for tick := range ticks {
 			records := make([]*kgo.Record, peakRecords)
 			for i := range records {
 				key := tick*peakRecords + i
-				if key >= peakKeys {
-					key = random.IntN(peakKeys)
+				if key >= keys {
+					key = random.IntN(keys)
 				}
 				r := &kgo.Record{Partition: int32(key % l.partitions), Key: fmt.Append(nil, key),
 					Value: make([]byte, peakRecordBytes)}
@@ -74,28 +82,20 @@ func (l peakLoad) run(t *testing.T) error {
 				peak = max(peak, size-free)
 			}
 		}
-		times := float64(peak-peakWALBytes) / peakLiveBytes
+		times := (float64(peak)/float64(l.scale()) - peakWALBytes) / peakLiveBytes
 		t.Logf("%+v: %.2f times the live data, after %v", l, times, time.Since(began))
-		if times > l.peakMax() {
+		if times > 2.5 {
 			return fmt.Errorf("a disk held the WAL budget plus %.2f times the live data", times)
 		}
 		return within(time.Minute, func() error { return l.check(b, last) })
 	}, l.configure)
 }
 
-// peakMax returns the documented peak, as a multiple of the live data.
-func (l peakLoad) peakMax() float64 {
-	if l.outruns {
-		return 3
-	}
-	return 2.5
-}
-
 func (l peakLoad) configure(c *Config) {
-	c.WAL = WALConfig{SegmentBytes: 256 << 10, BudgetBytes: peakWALBytes}
+	c.WAL = WALConfig{SegmentBytes: 256 << 10, BudgetBytes: int64(l.scale()) * peakWALBytes}
 	cacheBytes := int64(256 << 20)
 	if l.outruns {
-		cacheBytes = peakLiveBytes / 4
+		cacheBytes = int64(l.scale()) * peakLiveBytes / 4
 	}
 	if l.diskRate > 0 {
 		c.FS = vfs.Limited(c.FS, simdisk.New(simdisk.Limits{BytesPerSecond: l.diskRate, CacheBytes: cacheBytes}))

@@ -8,6 +8,7 @@ import (
 
 	"dyno/engine/ids"
 	"dyno/engine/internal/hosting"
+	"dyno/engine/replica"
 	"dyno/internal/mutant"
 )
 
@@ -46,22 +47,22 @@ type producerLimits struct {
 
 // roundStart describes a partition at the start of a round.
 type roundStart struct {
-	needed, uncleaned int64
-	horizon, end      ids.Offset
+	needed, uncleaned      int64
+	logStart, horizon, end ids.Offset
 }
 
 func startOfRound(r *hosting.Replica) roundStart {
 	needed, other := r.Reclaimable(r.Bytes())
 	offsets := r.Offsets()
 	return roundStart{needed: needed, uncleaned: other - r.Garbage(),
-		horizon: max(r.Generation().Horizon, offsets.LogStart), end: offsets.HighWatermark}
+		logStart: offsets.LogStart, horizon: max(r.Generation().Horizon, offsets.LogStart), end: offsets.HighWatermark}
 }
 
 // noteRound learns from a complete round which share of the partition's records supersedes other records.
 func (l *producerLimits) noteRound(r *hosting.Replica, start roundStart) {
 	covered := float64(r.Generation().Horizon-start.horizon) / float64(max(start.end-start.horizon, 1))
 	cleaned := min(covered, 1) * float64(start.uncleaned)
-	if cleaned <= 0 {
+	if cleaned <= 0 || r.Offsets().LogStart != start.logStart { // deleted records would look like superseded records
 		return
 	}
 	needed, _ := r.Reclaimable(r.Bytes())
@@ -89,23 +90,25 @@ func (l *producerLimits) estimate(r *hosting.Replica) (live, surplus float64) {
 	return float64(needed) + uncleaned - superseding, float64(garbage+obsolete) + superseding
 }
 
-// limitProducers replaces the limits of all partitions. The argument lists the partitions that wait for a round.
+// limitProducers replaces the limits of all partitions. The argument lists the partitions that wait for admission.
 func (c *Cleaner) limitProducers(waiting []*hosting.Replica) {
 	l := &c.limits
 	maps.DeleteFunc(l.superseding, func(r *hosting.Replica, _ float64) bool { return r.Removed() })
-	due := slices.Clone(waiting)
+	due := slices.DeleteFunc(slices.Clone(waiting), func(r *hosting.Replica) bool {
+		return !c.lags(r) || r.Group.Status().State != replica.Leader || !r.RoundDue(c.situation(r))
+	})
 	for _, j := range c.jobs {
-		due = append(due, j.r)
+		if c.lags(j.r) {
+			due = append(due, j.r)
+		}
 	}
 	earlier := l.limited
 	l.limited = map[*hosting.Replica]bool{}
 	if rate := c.producerRate(due); !math.IsInf(rate, 1) {
 		l.throttle.SetRate(rate)
 		for _, r := range due {
-			if live, surplus := l.estimate(r); surplus > dirtyShare*live {
-				l.limited[r] = true
-				r.SetThrottle(&l.throttle)
-			}
+			l.limited[r] = true
+			r.SetThrottle(&l.throttle)
 		}
 	}
 	for r := range earlier {
@@ -115,26 +118,34 @@ func (c *Cleaner) limitProducers(waiting []*hosting.Replica) {
 	}
 }
 
+// lags reports whether a partition has too much surplus, unless its last round has failed.
+func (c *Cleaner) lags(r *hosting.Replica) bool {
+	live, surplus := c.limits.estimate(r)
+	return surplus > surplusFrom*live && c.failed[r.Group.ID()] == nil
+}
+
 // producerRate returns the bytes per second that the bound allows the producers of all limited partitions together. The
-// argument lists the partitions that have a round or wait for one.
+// argument lists the lagging partitions that have a round or wait for one.
 func (c *Cleaner) producerRate(due []*hosting.Replica) float64 {
 	l := &c.limits
 	lowered := c.configuredRate() < defaultCleanerRate
 	if !c.boundsPeak() || lowered || l.bytes == 0 || l.seconds == 0 || mutant.NeverThrottle.On() {
 		return math.Inf(1)
 	}
-	var live, surplus float64
-	free := float64(c.cfg.RecentBytesMin) // the surplus that does not count, because the WAL holds it
+	// A partition's newest records are no excess, because the WAL has room for them. But they are to blame for their
+	// part of a WAL that exceeds its budget.
+	size, budget := c.cfg.WALBytes()
+	freeShare := c.space.walShare - float64(max(size-budget, 0))/float64(max(size, 1))
+	excess, room := float64(-c.cfg.RecentBytesMin), float64(c.cfg.RecentBytesMin)
 	for _, r := range c.space.led {
-		own, _ := l.estimate(r)
-		live += own
-		free += c.space.walShare * float64(r.HotBytes())
+		live, _ := l.estimate(r)
+		room += live + c.space.walShare*float64(r.HotBytes())
 	}
 	for _, r := range due {
-		_, excess := l.estimate(r)
-		surplus += excess
+		live, surplus := l.estimate(r)
+		excess += max(surplus-surplusFrom*live-freeShare*float64(r.HotBytes()), 0)
 	}
-	pressure := (surplus - free - surplusFrom*live) / ((surplusFull - surplusFrom) * max(live+free, 1))
+	pressure := excess / ((surplusFull - surplusFrom) * max(room, 1))
 	if pressure <= 0 {
 		return math.Inf(1)
 	}
