@@ -236,6 +236,27 @@ func checkOwners(t *testing.T, c *testCluster) {
 	}
 }
 
+// Refused batches fill read buffers too, which a cached entry could keep alive.
+func TestRefusedBatchesAgeTheEntryCache(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		const valueBytes = 100_000
+		c := newTestCluster(t, 1, func(c *Config) { c.WAL.TailBytes = 1 << 20 })
+		c.topic("t", 1, 1)
+		putMany(c, "t", 1, 1, valueBytes, noProducer)
+		synctest.Wait()
+		before, conn := c.nodes[0].raft.CachedBytes(), dialBare(t, c.bootstrap()[0])
+		for range 10 {
+			refused := produceRequest("unknown", 0, make([]byte, 900_000))
+			refused.Acks = -1
+			conn.ask(8, refused)
+		}
+		synctest.Wait()
+		if after := c.nodes[0].raft.CachedBytes(); before < valueBytes || after >= valueBytes {
+			t.Errorf("the node cached %d bytes before the refused batches, and %d bytes after them", before, after)
+		}
+	})
+}
+
 func TestOwnersAreShown(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := newTestCluster(t, 3)

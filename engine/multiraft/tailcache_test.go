@@ -10,6 +10,7 @@ import (
 
 	"dyno/engine/replica"
 	"dyno/engine/replica/replicatest"
+	"dyno/engine/transport"
 )
 
 func TestScaleTail(t *testing.T) {
@@ -90,6 +91,24 @@ func TestCacheKeepsFewReadBuffers(t *testing.T) {
 	if atEnd, later := quietEntriesCached(t); atEnd != 13 || later != 0 {
 		t.Errorf("the cache holds %d entries and later %d, want 13 and 0", atEnd, later)
 	}
+}
+
+// The entries of a follower leave the cache after a window of other messages, which may have shared their buffers.
+func TestFollowerKeepsFewReadBuffers(t *testing.T) {
+	const cacheBytes = 64 << 20
+	onFlowCluster(t, 8<<20, cacheBytes, func(t *testing.T, c *cluster) {
+		c.burst()
+		follower := c.nodes[1].m
+		before := follower.CachedBytes()
+		stray := raftpb.Message{Entries: []raftpb.Entry{{Data: make([]byte, 1<<20)}}}
+		for range 2 * cacheBytes >> 20 {
+			handler{follower}.Receive(c.nodes[0].id, []transport.Envelope{{Group: flowGroups + 1, Message: stray}})
+		}
+		synctest.Wait()
+		if after := follower.CachedBytes(); before < flowEntries*flowEntryBytes || after >= flowEntryBytes {
+			t.Errorf("the follower cached %d bytes before the other messages, and %d bytes after them", before, after)
+		}
+	})
 }
 
 // A group that was busy does not keep the list of all its appends while it caches only a few.
