@@ -126,7 +126,6 @@ func (s *Shared) Sort(ctx context.Context) (more bool, err error) {
 			s.postpone(seq, readErr)
 		} else if ctx.Err() == nil && s.copiesInIdleTime() {
 			err = cmp.Or(err, s.sortOne(ctx, seq, extents[seq]))
-			s.dueForSorting() // updates UnsortedBytes
 		}
 	}
 	s.dueForSorting()
@@ -183,9 +182,11 @@ func (s *Shared) sortOne(ctx context.Context, seq uint64, live liveExtents) erro
 		s.postpone(seq, nil)
 		return nil
 	}
+	unsorted, _ := s.log.SharedSegment(seq)
 	_, err := s.sortAs(ctx, iosched.Sort, seq, live)
 	switch {
 	case err == nil:
+		s.unsorted.Add(-unsorted.Space)
 		s.sorted.Add(1)
 		s.update(func() {
 			delete(s.sparse, seq)
