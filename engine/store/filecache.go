@@ -51,6 +51,7 @@ type fileKey struct {
 	// replaced is set before a rewrite changes the files. Nothing that was read through this key is valid afterwards.
 	replaced  atomic.Bool
 	unpunched atomic.Bool              // see Log.Repunch
+	rimBytes  atomic.Int64             // see Log.measureRims
 	blocks    indexcache.Slot[[]block] // of a sealed file; see loadBlocks
 }
 

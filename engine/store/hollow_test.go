@@ -94,6 +94,34 @@ func TestHollow(t *testing.T) {
 	}
 }
 
+// Usage has the exact space of data files with holes, also after a restart.
+func TestUsageOfHollowFiles(t *testing.T) {
+	for seed := range uint64(12) {
+		rng := rand.New(rand.NewPCG(seed, 0))
+		n := mixedNode(t, rng)
+		for step := range 8 {
+			k := ids.LogIndex(2 + rng.IntN(3))
+			after, err := hollowSome(n.logs[0], n.models[0], 1+ids.LogIndex(rng.IntN(60)),
+				func(index ids.LogIndex) bool { return index%k == 0 })
+			if n.models[0] = after; step%3 == 2 {
+				n.restart(1)
+			}
+			n.must(err)
+			var space int64
+			for _, f := range n.logs[0].view.Load().files {
+				data, err := n.mem.Open(f.key.path + logSuffix)
+				n.must(err)
+				taken, err := vfs.Space(data)
+				n.must(errors.Join(err, data.Close()))
+				space += taken
+			}
+			if got := n.logs[0].Usage().DataBytes; got != space {
+				t.Fatalf("seed %d, step %d: the log reports %d bytes, and its files take %d", seed, step, got, space)
+			}
+		}
+	}
+}
+
 func isLong(batch []byte) bool { return len(batch) > batchHeaderBytes }
 
 // Erase leaves only the batches that a log refers to in the shared segments, and does its work only once.

@@ -87,6 +87,7 @@ func (l *Log) recover() (*view, segmentUses, error) {
 	}
 	for _, f := range v.files {
 		f.key.unpunched.Store(f.sum.holeBytes() > 0) // the earlier process may have failed to punch the holes
+		l.measureRims(f)
 	}
 	if len(pairs)+len(strays) == 0 {
 		return v, uses, nil

@@ -88,6 +88,7 @@ func (w *rewriter) adopt() error {
 	}
 	punchErr := l.punch(first.key.path+logSuffix, w.widenedHoles())
 	next.key.unpunched.Store(punchErr != nil || first.key.unpunched.Load())
+	l.measureRims(next)
 	err := l.renameIndex(w.name, next, w.files[1:])
 	if !w.deletesData() && (errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)) {
 		unchanged := *first

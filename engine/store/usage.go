@@ -1,13 +1,17 @@
 package store
 
-import "unsafe"
+import (
+	"unsafe"
+
+	"dyno/wal/vfs"
+)
 
 // Usage is the memory and the disk space of a log, as of its last checkpoint. It excludes the caches and the shared
 // segments.
 type Usage struct {
 	HeapBytes   int64
 	IndexBytes  int64 // the size of the index files
-	DataBytes   int64 // the size of the data files without their holes
+	DataBytes   int64 // the space of the data files
 	SharedBytes int64 // the size of the batches in shared segments
 	Files       int64
 }
@@ -20,11 +24,27 @@ func (l *Log) Usage() Usage {
 		u.HeapBytes += fileBytes + int64(len(f.key.path)) + blocksBytes(f.blocks)
 		u.HeapBytes += int64(cap(f.sum.runs)) * int64(unsafe.Sizeof(run{}))
 		u.IndexBytes += f.idxBytes
-		u.DataBytes += f.sum.localBytes
+		u.DataBytes += f.sum.localBytes + f.key.rimBytes.Load()
 		u.SharedBytes += f.sum.sharedBytes
 		u.Files += 2
 	}
 	return u
+}
+
+// measureRims notes the space that the holes of a data file still take: the pages that they share with batches, or
+// everything if the file system cannot punch holes. The result is only a statistic, so errors are ignored.
+func (l *Log) measureRims(f *file) {
+	if f.sum.holeBytes() == 0 {
+		return
+	}
+	data, err := l.fs.Open(f.key.path + logSuffix)
+	if err != nil {
+		return
+	}
+	if space, err := vfs.Space(data); err == nil {
+		f.key.rimBytes.Store(min(max(space-f.sum.localBytes, 0), f.sum.holeBytes()))
+	}
+	_ = data.Close()
 }
 
 // segmentHeapBytes is about the memory for one shared segment: its entries in the maps of Shared and of the WAL, its
