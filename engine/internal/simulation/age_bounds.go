@@ -154,10 +154,6 @@ func (r *ageRun) checkBounds() {
 	for _, f := range r.figures() {
 		r.t.fail(r.t.check(f.property, r.checkFigure(f)))
 	}
-	// A file takes whole pages, and has a header. That is a large part of the smallest segments.
-	if r.scale.segmentBytes < 1<<20 {
-		return
-	}
 	var err error
 	if r.fullest.used > r.fullest.bound {
 		err = errors.New(r.fullest.String())
@@ -218,6 +214,10 @@ func (u diskUse) String() string {
 // freeingTime is the time that a node has to free the space of deleted records. A deletion lowers the bound at once.
 const freeingTime = 3 * time.Second
 
+// unscaledBytes is the disk space that does not shrink with the segments: the metadata, the internal topics, the least
+// sizes at which compaction and rewrites begin, and the partly used pages. Larger segments leave room for it.
+const unscaledBytes = 5 << 20
+
 // pastBound is the bound on disk use at one moment.
 type pastBound struct {
 	at    time.Time
@@ -238,6 +238,9 @@ func (r *ageRun) watchDisks() {
 	}
 	stored := r.load.Stored()
 	bound := r.recentBound(r.scale.budgetBytes + 2*stored.Bytes + stored.CompactedBytes*5/2)
+	if r.scale.segmentBytes < 1<<20 {
+		bound += unscaledBytes
+	}
 	for _, n := range r.c.founders {
 		if used := n.usedBytes(); used*r.fullest.bound >= r.fullest.used*bound {
 			r.fullest = diskUse{r.load.Counts().Rounds, n.id, used, bound, stored}

@@ -4,6 +4,7 @@ package simulation
 
 import (
 	"maps"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -13,7 +14,7 @@ import (
 
 // TestMutantsOfAge checks that each property of Age detects a mutant, in a run that keeps it without the mutant.
 func TestMutantsOfAge(t *testing.T) {
-	for cfg, mutants := range map[AgeConfig]map[string][]property{
+	detectAgeMutants(t, map[AgeConfig]map[string][]property{
 		{Kind: aging.Visiting, Nodes: 1, Epochs: 6}: {
 			"keep-ended":     {heapLevel, idleLevel, workLevel},
 			"keep-goroutine": {goroutinesLevel},
@@ -23,7 +24,23 @@ func TestMutantsOfAge(t *testing.T) {
 		},
 		{Kind: aging.Saturating, Nodes: 1, Epochs: 3, FastDisk: true}: {"no-budget": {diskBound}},
 		{Kind: aging.Steady, Nodes: 1, Epochs: 4}:                     {"keep-files": {filesLevel, diskOwned}},
-	} {
+	})
+}
+
+// The bounds for growing data, a limited disk and compaction need longer runs.
+func TestLongMutantsOfAge(t *testing.T) {
+	if os.Getenv("DYNO_LONG") == "" {
+		t.Skip("set DYNO_LONG=1")
+	}
+	detectAgeMutants(t, map[AgeConfig]map[string][]property{
+		AgeConfigOf(2): {"never-merge": {heapLevel, diskBound}},
+		AgeConfigOf(4): {"no-budget": {diskBound}},
+		AgeConfigOf(5): {"unbounded-peak": {diskBound}},
+	})
+}
+
+func detectAgeMutants(t *testing.T, runs map[AgeConfig]map[string][]property) {
+	for cfg, mutants := range runs {
 		run := func(name, scenario string, properties []property) {
 			t.Run(string(cfg.Kind)+"/"+name, func(t *testing.T) {
 				t.Parallel()
