@@ -140,7 +140,7 @@ func (n *Node) workers() int {
 }
 
 // fileBytesMax returns the limit on the size of a partition's files in dir, or 0 if the disk is large enough for any
-// segment.bytes. Retention deletes only whole files, so on a small disk large files would leave it nothing to delete.
+// segment.bytes. A whole file expires without any I/O, and below level 13 nothing less expires.
 func fileBytesMax(fs vfs.FS, dir string) int64 {
 	disk := diskBytes(fs, dir)
 	if disk >= budgetsPerDisk*budgetBytesDefault {

@@ -153,7 +153,7 @@ var topicKeys = []Key{
 	{Name: "retention.ms", Broker: "log.retention.ms", Type: TypeLong, Default: "604800000", min: -1,
 		Doc: "Minimum time that a record is kept, in milliseconds. -1 means no limit."},
 	{Name: "segment.bytes", Broker: "log.segment.bytes", Type: TypeInt, Default: "1073741824", min: 1 << 20,
-		Doc: "Size of one file of a partition, in bytes. Retention deletes whole files."},
+		Doc: "Size of one file of a partition, in bytes."},
 	{Name: "segment.index.bytes", Type: TypeInt, Default: "10485760", min: 4, NoEffect: true,
 		Doc: "An index grows with its file."},
 	{Name: "segment.jitter.ms", Type: TypeLong, Default: "0", NoEffect: true,

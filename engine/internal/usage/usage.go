@@ -2,7 +2,7 @@
 //
 // Each owner counts its own bytes, or multiplies a count by a measured cost. Nothing walks the heap or the data
 // directory, so a test can compare the sums with the real heap and the real files. A part that grows without an owner
-// fails that comparison. docs/node.md lists the owners.
+// fails that comparison. engine/usage.go lists the owners.
 package usage
 
 import (
