@@ -42,6 +42,9 @@ type allowance struct {
 // heapPerSegment is the heap that stored data may take: 64 MiB for 1 TiB, in segments of 64 MiB.
 const heapPerSegment = 4 << 10
 
+// mergeObjects is the number of lists that one merge holds: one for each of four partitions in each of 64 segments.
+const mergeObjects = 256
+
 // A figure is a number that each sample has, or a number for each allocation site.
 type figure struct {
 	property property
@@ -62,11 +65,15 @@ func (r *ageRun) figures() []figure {
 	// The buffers and the indexes for a segment come and go.
 	heapSlack := max(256<<10, r.scale.segmentBytes/2)
 	siteBytes := &allowance{25, heapSlack / 2, heapPerSegment}
+	liveObjects := *siteObjects
+	if r.scale.disk != nil { // a limited disk may still be merging when the sample is taken
+		liveObjects.slack += mergeObjects
+	}
 	list := []figure{
 		{property: heapLevel, name: "live heap", sites: func(s *sample) sites { return s.heap },
 			total: allowance{5, heapSlack, heapPerSegment}, eachSite: siteBytes},
 		{property: heapLevel, name: "live objects", sites: func(s *sample) sites { return s.objects },
-			total: allowance{10, 200, 16}, eachSite: siteObjects},
+			total: allowance{10, 200, 16}, eachSite: &liveObjects},
 		{property: goroutinesLevel, name: "goroutines", number: func(s *sample) int64 { return s.goroutines },
 			total: allowance{slack: 4}},
 		{property: filesLevel, name: "files", number: func(s *sample) int64 { return s.files },
