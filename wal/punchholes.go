@@ -19,6 +19,23 @@ func (l *Log) Punch(seq uint64, live []Extent) (space int64, err error) {
 	return l.trim("punch", seq, live, l.punch)
 }
 
+// TableShare returns the size of a packed segment's tables as a share of the data that was packed. Another copy needs
+// the same share for the live data, so neither Punch nor Pack can free that space. The result is 0 for other segments.
+func (l *Log) TableShare(seq uint64) (share float64, err error) {
+	r, err := l.View(iosched.Reclaim, 0).openShared(seq)
+	if err != nil {
+		return 0, err
+	}
+	if p := r.packed; p != nil && p.data.Bytes > 0 {
+		tables := p.data.Pos
+		if p.blocks != nil { // a sorted file has a second copy of its table
+			tables *= 2
+		}
+		share = float64(tables) / float64(p.data.Bytes)
+	}
+	return share, r.close()
+}
+
 func (l *Log) trim(
 	op string, seq uint64, live []Extent, do func(uint64, *sharedReader, []Extent) error,
 ) (int64, error) {

@@ -202,10 +202,30 @@ func (c *collection) choose() (chosen []uint64) {
 	return chosen
 }
 
+// measureTables learns how much of the packed segments' space their tables take. It reports whether that has changed
+// the dead space. An unreadable table counts as dead space, and the trim then reports the error.
+func (c *collection) measureTables(segments []uint64) (changed bool) {
+	for _, seq := range segments {
+		if p := c.table.states[seq]; p.Packed && !p.tableKnown {
+			share, _ := c.log.TableShare(seq)
+			c.table.take(seq)
+			p.tableShare, p.tableKnown, changed = float32(share), true, true
+			c.table.put(p)
+		}
+	}
+	return changed
+}
+
 // trim frees the space of deleted batches in the segments that c.choose selects.
 func (c *collection) trim() error {
 	c.publishStats()
 	chosen := c.choose()
+	for c.measureTables(chosen) {
+		if c.backlog = c.now().Sub(c.began) >= collectTimeMax; c.backlog {
+			return nil
+		}
+		chosen = c.choose()
+	}
 	if len(chosen) == 0 {
 		return nil
 	}
@@ -301,7 +321,7 @@ func (c *collection) trimOne(p *segmentState, live liveExtents) (err error) {
 	}
 	c.noteSparse(p.Seq, false)
 	p.trim = trimState{live: p.live, packed: pack}
-	p.Space, p.Packed = space, p.Packed || pack
+	p.Space, p.Packed, p.tableKnown = space, p.Packed || pack, p.tableKnown && !pack
 	return nil
 }
 

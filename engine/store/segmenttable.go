@@ -44,9 +44,16 @@ type segmentState struct {
 	merged  bool // a merge has included the segment
 	trim    trimState
 	decline decline
+	// tableShare is the result of wal.Log.TableShare, once tableKnown is true. With the smallest batches it exceeds
+	// deadMaxPunching, so a copy of a segment would never end the need for another copy.
+	tableShare float32
+	tableKnown bool
 }
 
-func (p *segmentState) dead() int64        { return max(0, p.Space-p.live) }
+func (p *segmentState) dead() int64 {
+	return max(0, p.Space-p.live-int64(float64(p.tableShare)*float64(p.live)))
+}
+
 func (p *segmentState) deadShare() float64 { return float64(p.dead()) / float64(max(1, p.Space)) }
 
 // isTrimmed reports whether the segment has lost no batches since it was last trimmed.

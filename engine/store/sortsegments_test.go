@@ -191,6 +191,29 @@ func TestInterleavedBatchesAreFreed(t *testing.T) {
 }
 
 // A sort that fails leaves the segment readable, and is repeated after a pause.
+// The tables of the smallest batches exceed the bound on dead space, but no copy can free them.
+func TestSortedSegmentsAreNotCopiedAgain(t *testing.T) {
+	withSorting(t, 0, func(t *testing.T, n *sortingNode) {
+		for i := range 8000 {
+			n.write(i%4, 1, false, 0)
+		}
+		n.must(errors.Join(n.offload(func() bool { return true }), n.sort(), n.sortLater()))
+		if n.packed() < 2 {
+			t.Fatalf("too few segments were sorted:\n%s", n.mem.Tree())
+		}
+		for _, when := range []string{"after the sort", "after a restart"} {
+			before := n.shared.Stats()
+			n.must(errors.Join(n.collect(false), n.collect(true)))
+			if stats := n.shared.Stats(); stats.Packed > before.Packed {
+				t.Errorf("%s, Collect has copied segments: %+v", when, stats)
+			}
+			sorting := n.shared.Sorting
+			n.restart(4)
+			n.shared.Sorting = sorting
+		}
+	})
+}
+
 func TestSortIsRetried(t *testing.T) {
 	withSorting(t, smallBatchBytes, func(t *testing.T, n *sortingNode) {
 		n.mem.SetRoom(0)
