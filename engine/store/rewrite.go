@@ -62,6 +62,7 @@ func (w *rewriter) writeIndex() (err error) {
 		}
 		out.open = append(out.open, out.log)
 	}
+	out.idxBuf = make([]byte, 0, w.bufferBytes())
 	h := w.head()
 	out.f.begin(h)
 	out.frame(kindHead, h.body())
@@ -81,6 +82,15 @@ func (w *rewriter) writeIndex() (err error) {
 		}
 	}
 	return nil
+}
+
+// bufferBytes estimates the size that the buffer for the new index reaches. A buffer that grew to that size would
+// allocate five times as much.
+func (w *rewriter) bufferBytes() (n int64) {
+	for _, f := range w.files {
+		n += f.idxBytes
+	}
+	return min(n+n/8, writeBytesMax)
 }
 
 // class returns the class of the rewrite's reads. The log accepts no writes meanwhile, so they are never idle work.
