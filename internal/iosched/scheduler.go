@@ -218,11 +218,12 @@ func (s *Scheduler) hasSpare(now time.Duration) bool {
 	return now >= time.Duration(s.bucket) && now >= s.commits.whole && !s.commits.overdue(now)
 }
 
-// behind returns how far a class is behind. An erasure also has to wait for checkpoints.
+// behind returns how far a class is behind. Reclaiming also has to wait for the class Checkpoint: an erasure for
+// checkpoints, and the freeing of dead space for the rewrites of indexes.
 func (s *Scheduler) behind(c Class) float64 {
 	switch c {
 	case Checkpoint:
-		return max(s.queues[c].behind, s.queues[Reclaim].behind)
+		return max(s.queues[c].behind, s.behind(Reclaim))
 	case Reclaim:
 		return max(s.queues[c].behind, min(2*s.DeadSpace(), 1))
 	}

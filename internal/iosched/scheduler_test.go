@@ -390,6 +390,19 @@ func TestClassesThatAreBehindShareOneHalf(t *testing.T) {
 	})
 }
 
+// Freeing dead space rewrites indexes, which are written in the class Checkpoint.
+func TestDeadSpaceMakesCheckpointsUrgent(t *testing.T) {
+	runBed(t, Limits{BytesPerSecond: rate}, &disk{rate: rate}, func(t *testing.T, b *bed) {
+		b.produce(0.35 * rate)
+		b.SetDeadSpace(1)
+		b.work(Checkpoint)
+		time.Sleep(5 * time.Second)
+		if _, r := b.measure(10 * time.Second); r[Checkpoint] < 0.4*rate {
+			t.Errorf("checkpoints get %.3g of %.3g", r[Checkpoint], float64(rate))
+		}
+	})
+}
+
 // Deleting many files costs the disk less than the scheduler charges, which must not raise a known limit.
 func TestChangesProveNoLimit(t *testing.T) {
 	runBed(t, Limits{}, &disk{rate: rate}, func(t *testing.T, b *bed) {
