@@ -106,20 +106,22 @@ func (o *Offloader) collectUntil(thorough bool, reserve *Reserve, stop func() bo
 }
 
 // The WAL's spare segments, its prepared segment and the reserve take about overheadSegments segments beside its
-// budget. Any node may have deadSegmentsMin segments of dead space, because space is freed one segment at a time.
-const overheadSegments, deadSegmentsMin = 3, 4
+// budget. The WAL may release lateSegments more while slowed producers wait for one step of a merge. Any node may have
+// deadSegmentsMin segments of dead space, because space is freed one segment at a time.
+const overheadSegments, lateSegments, deadSegmentsMin = 3, 2, 4
 
 // DeadBytesMax returns the dead space in shared segments at which the node uses the WAL's budget plus twice the
-// retained bytes. The batches in the WAL are part of its size, so they allow twice their size. DeadBytesMax is safe for
+// retained bytes. The batches in the WAL are part of its size, so they would allow twice their size. A quarter of that
+// is left out for batches that retention has deleted, but that the logs still count. DeadBytesMax is safe for
 // concurrent use.
 func (o *Offloader) DeadBytesMax() int64 {
 	overBudget := max(o.cfg.WAL.Size()-o.cfg.BudgetBytes, 0)
-	allowed := -overheadSegments*o.cfg.SegmentBytes - overBudget
+	allowed := -(overheadSegments+lateSegments)*o.cfg.SegmentBytes - overBudget
 	var shared int64
 	for _, r := range o.cfg.Replicas.List() {
 		files := r.Files.Usage()
 		shared += files.SharedBytes
-		allowed += 2*r.HotBytes() + files.SharedBytes + files.DataBytes - files.IndexBytes
+		allowed += r.HotBytes()*3/2 + files.SharedBytes + files.DataBytes - files.IndexBytes
 	}
 	return max(allowed, shared, deadSegmentsMin*o.cfg.SegmentBytes)
 }
