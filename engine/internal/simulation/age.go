@@ -34,7 +34,7 @@ var ageRuns = []AgeConfig{
 	{Kind: aging.Visiting, Nodes: 3, Epochs: 8, Restarts: true},
 	{Kind: aging.Growing, Nodes: 1, Epochs: 12},
 	{Kind: aging.Tiny, Nodes: 1, Epochs: 10},
-	{Kind: aging.Saturating, Nodes: 1, Epochs: 10},
+	{Kind: aging.Saturating, Nodes: 1, Epochs: 14}, // the reads of a restart level off only after five epochs
 	{Kind: aging.Compacting, Nodes: 1, Epochs: 10},
 	{Kind: aging.Visiting, Nodes: 1, Epochs: 10},
 	{Kind: aging.Steady, Nodes: 3, Epochs: 8, Restarts: true},

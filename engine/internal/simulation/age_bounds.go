@@ -56,24 +56,26 @@ type figure struct {
 	eachSite *allowance
 }
 
-var (
-	siteObjects = &allowance{percent: 25, slack: 24, perSegment: 4}
-	busyWork    = allowance{percent: 15}
-)
+var busyWork = allowance{percent: 15}
+
+// siteObjects returns the allowance for the live objects of each allocation site.
+func (r *ageRun) siteObjects() *allowance {
+	a := &allowance{percent: 25, slack: 24, perSegment: 4}
+	if r.scale.disk != nil { // a limited disk may still be merging or trimming when a sample is taken
+		a.slack += mergeObjects
+	}
+	return a
+}
 
 func (r *ageRun) figures() []figure {
 	// The buffers and the indexes for a segment come and go.
 	heapSlack := max(256<<10, r.scale.segmentBytes/2)
 	siteBytes := &allowance{25, heapSlack / 2, heapPerSegment}
-	liveObjects := *siteObjects
-	if r.scale.disk != nil { // a limited disk may still be merging when the sample is taken
-		liveObjects.slack += mergeObjects
-	}
 	list := []figure{
 		{property: heapLevel, name: "live heap", sites: func(s *sample) sites { return s.heap },
 			total: allowance{5, heapSlack, heapPerSegment}, eachSite: siteBytes},
 		{property: heapLevel, name: "live objects", sites: func(s *sample) sites { return s.objects },
-			total: allowance{10, 200, 16}, eachSite: &liveObjects},
+			total: allowance{10, 200, 16}, eachSite: r.siteObjects()},
 		{property: goroutinesLevel, name: "goroutines", number: func(s *sample) int64 { return s.goroutines },
 			total: allowance{slack: 4}},
 		{property: filesLevel, name: "files", number: func(s *sample) int64 { return s.files },
@@ -113,7 +115,7 @@ func (r *ageRun) restartFigures(when string, of func(*sample) *restart) []figure
 	return []figure{
 		{property: restartMemory, name: "heap " + when, total: bytes,
 			sites: func(s *sample) sites { return of(s).heap }},
-		{property: restartMemory, name: "objects " + when, total: allowance{10, 200, 16}, eachSite: siteObjects,
+		{property: restartMemory, name: "objects " + when, total: allowance{10, 200, 16}, eachSite: r.siteObjects(),
 			sites: func(s *sample) sites { return of(s).objects }},
 		{property: restartMemory, name: "bytes allocated " + when, total: bytes,
 			sites: func(s *sample) sites { return of(s).allocatedBytes }},
@@ -211,11 +213,12 @@ type diskUse struct {
 	round, node int
 	used, bound int64
 	stored      aging.Stored
+	owners      string // set if the bound is exceeded
 }
 
 func (u diskUse) String() string {
-	return fmt.Sprintf("in round %d, node %d used %d bytes of its disk, and the bound was %d for %+v", u.round, u.node,
-		u.used, u.bound, u.stored)
+	return fmt.Sprintf("in round %d, node %d used %d bytes of its disk, and the bound was %d for %+v%s", u.round,
+		u.node, u.used, u.bound, u.stored, u.owners)
 }
 
 // freeingTime is the time that a node has to free the space of deleted records. A deletion lowers the bound at once.
@@ -250,7 +253,10 @@ func (r *ageRun) watchDisks() {
 	}
 	for _, n := range r.c.founders {
 		if used := n.usedBytes(); used*r.fullest.bound >= r.fullest.used*bound {
-			r.fullest = diskUse{r.load.Counts().Rounds, n.id, used, bound, stored}
+			r.fullest = diskUse{round: r.load.Counts().Rounds, node: n.id, used: used, bound: bound, stored: stored}
+			if node := n.running(); used > bound && node != nil {
+				r.fullest.owners = fmt.Sprint("; the node reports ", node.Status().Usage.Disk)
+			}
 		}
 	}
 }
