@@ -390,13 +390,11 @@ func TestClassesThatAreBehindShareOneHalf(t *testing.T) {
 	})
 }
 
-// Freeing dead space rewrites indexes, which are written in the class Checkpoint.
 func TestDeadSpaceMakesCheckpointsUrgent(t *testing.T) {
 	runBed(t, Limits{BytesPerSecond: rate}, &disk{rate: rate}, func(t *testing.T, b *bed) {
 		b.produce(0.35 * rate)
 		b.SetDeadSpace(1)
 		b.work(Checkpoint)
-		time.Sleep(5 * time.Second)
 		if _, r := b.measure(10 * time.Second); r[Checkpoint] < 0.4*rate {
 			t.Errorf("checkpoints get %.3g of %.3g", r[Checkpoint], float64(rate))
 		}
