@@ -42,7 +42,7 @@ type allowance struct {
 // heapPerSegment is the heap that stored data may take: 64 MiB for 1 TiB, in segments of 64 MiB.
 const heapPerSegment = 4 << 10
 
-// mergeObjects is the number of lists that one merge holds: one for each of four partitions in each of 64 segments.
+// mergeObjects is the number of extent lists that one merge or trim holds: 4 partitions times 64 segments.
 const mergeObjects = 256
 
 // A figure is a number that each sample has, or a number for each allocation site.
