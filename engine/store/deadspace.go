@@ -77,9 +77,9 @@ func (d *decline) ongoing(live int64, now time.Time, settle time.Duration) bool 
 //   - If many segments hold only a few batches, those batches are moved to their logs' data files; see merge.go.
 //
 // If the argument thorough is true, Collect frees dead space even below the bound. Set it when the disk is nearly full.
-// The result more is true if work remains for another call. After an error in one segment, Collect continues with the
-// next segment, and returns the first error at the end. If thorough is false, Collect examines only the segments that
-// have changed.
+// The result more is true if another call can continue the work at once. After an error in one segment, Collect
+// continues with the next segment, and returns the first error at the end. If thorough is false, Collect examines only
+// the segments that have changed.
 func (s *Shared) Collect(thorough bool) (more bool, err error) {
 	s.collecting.Lock()
 	defer s.collecting.Unlock()
@@ -98,7 +98,7 @@ func (s *Shared) Collect(thorough bool) (more bool, err error) {
 	err = cmp.Or(err, c.trim(), c.mergeRemains(), c.freeReusable(), c.reportMissing())
 	s.sweeping = c.thorough && c.backlog
 	c.publishStats()
-	more = c.backlog || c.merging
+	more = c.backlog && !c.blocked || c.merging
 	s.update(func() { s.changes.run = s.changes.run || more || c.again })
 	return more, err
 }
@@ -131,6 +131,7 @@ type collection struct {
 	missing                    []uint64 // segments that were found to be missing for the first time
 	afterRemoval               bool     // segments of a removed log were discarded
 	backlog                    bool     // more segments are waiting to be trimmed
+	blocked                    bool     // all chosen segments wait until a log has replaced or deleted a file
 	merging                    bool     // the merge has work for the next call
 	again                      bool     // the next Collect must run even if no log changes
 }
@@ -232,7 +233,7 @@ func (c *collection) trim() error {
 	refs := c.references(chosen)
 	located, extents, first := refs.extents(iosched.Reclaim, chosen)
 	c.backlog = c.backlog || len(located) < len(chosen)
-	unreadable, couldPunch := first != nil, !c.cannotPunch
+	unreadable, couldPunch, incomplete := first != nil, !c.cannotPunch, 0
 	for i, seq := range located {
 		if couldPunch && c.cannotPunch { // packing tolerates more dead space, so choose the segments again
 			break
@@ -250,10 +251,12 @@ func (c *collection) trim() error {
 		default: // some live batches could not be located, so trimming this segment could free their bytes
 			state.trim.failed = unreadable
 			c.again = true
+			incomplete++
 		}
 		c.table.put(state)
 		c.publishStats()
 	}
+	c.blocked = incomplete == len(located) && !unreadable
 	c.backlog = c.backlog || c.punched+c.packed > 0 && c.table.deadBytes > c.deadMax()
 	return first
 }

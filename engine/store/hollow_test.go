@@ -243,6 +243,30 @@ func TestReadDuringHollow(t *testing.T) {
 	}
 }
 
+// While Hollow syncs a new index, the batches of that file cannot be located. A caller of Collect must not spin then.
+func TestCollectDuringHollow(t *testing.T) {
+	n := newSharedNode(t, 1)
+	l, m := n.logs[0], n.models[0]
+	l.SetFileLimits(1<<30, 0)
+	n.fill(2*trimsMax, 16<<10)
+	after, err := hollowSome(l, m, 1, func(index ids.LogIndex) bool { return index%2 == 0 })
+	n.must(err)
+	calls := 0
+	n.setPlan(func(c vfs.Call) vfs.Fault {
+		if c.Op == vfs.OpSyncDir && c.Name == l.opt.Dir && l.view.Load().files[0].key.replaced.Load() {
+			calls++
+			n.must(n.collect(false))
+		}
+		return vfs.Fault{}
+	})
+	n.models[0], err = hollowSome(l, after, 1, func(index ids.LogIndex) bool { return index%4 == 1 })
+	blocked := n.space()
+	n.must(errors.Join(err, n.collect(false), n.check(0)))
+	if calls == 0 || n.space() > blocked*3/4 {
+		t.Errorf("after %d calls during Hollow, the segments went from %d to %d bytes", calls, blocked, n.space())
+	}
+}
+
 // A damaged batch stops Hollow, because its header cannot be trusted, unless the caller supplies its remains.
 func TestHollowDamagedBatch(t *testing.T) {
 	n := newSharedNode(t, 1)
