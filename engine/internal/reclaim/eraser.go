@@ -40,7 +40,7 @@ type EraserConfig struct {
 
 // Eraser removes the last copies of the records that compaction, retention or the removal of a replica has deleted.
 // Such records stay in the WAL, in its recycled and shared segments, and in files that also hold needed records. When
-// half of the time for a deletion has passed, or a quarter on a disk with a known limit, the Eraser takes these steps:
+// half of the time for a deletion has passed, or an eighth on a disk with a known limit, the Eraser takes these steps:
 //
 //  1. Erase the WAL's spare files, and each file that the WAL releases from now on.
 //  2. Seal the WAL's current segment, and wait until the Offloader has released it and all older segments.
@@ -184,7 +184,7 @@ func (e *Eraser) within(lagMS int64) time.Duration {
 func (e *Eraser) schedule(lagMS int64) {
 	wait := e.within(lagMS) / 2
 	if !math.IsInf(e.cfg.Scheduler.Limit(), 1) { // the erasure may have to share a slow disk with the producers
-		wait /= 2
+		wait /= 4
 	}
 	due := time.Now().Add(wait)
 	if e.due.IsZero() || due.Before(e.due) && due.UnixMilli() < e.ledger.DueMS {
@@ -256,7 +256,7 @@ func (e *Eraser) erase(ctx context.Context) (err error) {
 
 // An erasure's share of the disk rises in at least hurrySteps steps. The rise takes the shortest time that any replica
 // allows for erasing, divided by hurryDivisor.
-const hurrySteps, hurryDivisor = 8, 8
+const hurrySteps, hurryDivisor = 8, 4
 
 // hurry raises the guaranteed share of reclaiming as time passes, until the returned function is called.
 func (e *Eraser) hurry(ctx context.Context) (stop func()) {
