@@ -28,7 +28,8 @@ type AgeConfig struct {
 	Epochs   int  // the number of samples; at least 3
 }
 
-// ageRuns lists the runs that consecutive seeds take in turn.
+// ageRuns lists the runs that consecutive seeds take in turn. The work of Steady and Growing varies by a fifth
+// between epochs, so with fewer than 12 epochs the late samples can all exceed the early samples by chance.
 var ageRuns = []AgeConfig{
 	{Kind: aging.Steady, Nodes: 1, Epochs: 12},
 	{Kind: aging.Visiting, Nodes: 3, Epochs: 8, Restarts: true},
@@ -37,9 +38,9 @@ var ageRuns = []AgeConfig{
 	{Kind: aging.Saturating, Nodes: 1, Epochs: 14}, // the reads of a restart level off only after five epochs
 	{Kind: aging.Compacting, Nodes: 1, Epochs: 10},
 	{Kind: aging.Visiting, Nodes: 1, Epochs: 10},
-	{Kind: aging.Steady, Nodes: 3, Epochs: 8, Restarts: true},
+	{Kind: aging.Steady, Nodes: 3, Epochs: 12, Restarts: true},
 	{Kind: aging.Steady, Nodes: 1, Epochs: 12, Restarts: true},
-	{Kind: aging.Growing, Nodes: 3, Epochs: 8, Restarts: true},
+	{Kind: aging.Growing, Nodes: 3, Epochs: 12, Restarts: true},
 }
 
 // AgeConfigOf returns the run of a seed. The seed's last digit selects the kind of the workload and the cluster.
