@@ -256,7 +256,7 @@ func (e *Eraser) erase(ctx context.Context) (err error) {
 
 // An erasure's share of the disk rises in at least hurrySteps steps. The rise takes the shortest time that any replica
 // allows for erasing, divided by hurryDivisor.
-const hurrySteps, hurryDivisor = 8, 4
+const hurrySteps, hurryDivisor = 8, 8
 
 // hurry raises the guaranteed share of reclaiming as time passes, until the returned function is called.
 func (e *Eraser) hurry(ctx context.Context) (stop func()) {
