@@ -75,10 +75,11 @@ func (n *Node) measureStore(blocks datadir.Blocks) (sum storeUsage) {
 		u := r.Files.Usage()
 		sum.HeapBytes += u.HeapBytes + r.GenerationBytes()
 		sum.IndexBytes += u.IndexBytes
-		sum.DataBytes += u.DataBytes
+		dataBytes := u.DataBytes + u.RimBytes
+		sum.DataBytes += dataBytes
 		if pairs := u.Files / 2; pairs > 0 { // each data file has an index file
 			sum.overheadBytes += blocks.DirBytes + blocks.Padding(pairs, u.IndexBytes) +
-				blocks.Padding(pairs, u.DataBytes)
+				blocks.Padding(pairs, dataBytes)
 		}
 	}
 	return sum

@@ -107,16 +107,16 @@ func TestUsageOfHollowFiles(t *testing.T) {
 				n.restart(1)
 			}
 			n.must(err)
-			var space int64
+			var space, batches int64
 			for _, f := range n.logs[0].view.Load().files {
 				data, err := n.mem.Open(f.key.path + logSuffix)
 				n.must(err)
 				taken, err := vfs.Space(data)
 				n.must(errors.Join(err, data.Close()))
-				space += taken
+				space, batches = space+taken, batches+f.sum.localBytes
 			}
-			if got := n.logs[0].Usage().DataBytes; got != space {
-				t.Fatalf("seed %d, step %d: the log reports %d bytes, and its files take %d", seed, step, got, space)
+			if u := n.logs[0].Usage(); u.DataBytes != batches || u.DataBytes+u.RimBytes != space {
+				t.Fatalf("seed %d, step %d: %+v, but batches of %d bytes take %d", seed, step, u, batches, space)
 			}
 		}
 	}

@@ -11,7 +11,8 @@ import (
 type Usage struct {
 	HeapBytes   int64
 	IndexBytes  int64 // the size of the index files
-	DataBytes   int64 // the space of the data files
+	DataBytes   int64 // the size of the batches in the data files
+	RimBytes    int64 // the space that the holes of the data files still take
 	SharedBytes int64 // the size of the batches in shared segments
 	Files       int64
 }
@@ -24,7 +25,8 @@ func (l *Log) Usage() Usage {
 		u.HeapBytes += fileBytes + int64(len(f.key.path)) + blocksBytes(f.blocks)
 		u.HeapBytes += int64(cap(f.sum.runs)) * int64(unsafe.Sizeof(run{}))
 		u.IndexBytes += f.idxBytes
-		u.DataBytes += f.sum.localBytes + f.key.rimBytes.Load()
+		u.DataBytes += f.sum.localBytes
+		u.RimBytes += f.key.rimBytes.Load()
 		u.SharedBytes += f.sum.sharedBytes
 		u.Files += 2
 	}

@@ -121,7 +121,7 @@ func (o *Offloader) DeadBytesMax() int64 {
 	for _, r := range o.cfg.Replicas.List() {
 		files := r.Files.Usage()
 		shared += files.SharedBytes
-		allowed += r.HotBytes()*3/2 + files.SharedBytes + files.DataBytes - files.IndexBytes
+		allowed += r.HotBytes()*3/2 + files.SharedBytes + files.DataBytes - files.IndexBytes - files.RimBytes
 	}
 	return max(allowed, shared, deadSegmentsMin*o.cfg.SegmentBytes)
 }
