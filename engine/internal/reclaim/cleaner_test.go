@@ -4,6 +4,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"dyno/engine/internal/hosting"
 )
 
 // The pacer keeps its rate, and a corrected limit ends a long wait.
@@ -45,5 +47,19 @@ func TestCleanerIsBehindOnlyWithMuchGarbage(t *testing.T) {
 		if got := c.behind(); !(got >= c.least && got <= c.most) {
 			t.Errorf("%+v is %v behind", c, got)
 		}
+	}
+}
+
+// A round during which records were deleted says nothing about the keys, and must not keep an older share in force.
+func TestDeletionEndsTheShareOfSupersedingRecords(t *testing.T) {
+	r := newFixture(t, 64<<10).fillTurns(1, 100)[0]
+	l := producerLimits{superseding: map[*hosting.Replica]float64{r: 1}}
+	start := startOfRound(r)
+	if l.noteRound(r, start); l.superseding[r] != 1 {
+		t.Errorf("a round without records has changed the share to %v", l.superseding[r])
+	}
+	start.logStart--
+	if l.noteRound(r, start); l.superseding[r] != 0 {
+		t.Errorf("the share is %v after a deletion", l.superseding[r])
 	}
 }

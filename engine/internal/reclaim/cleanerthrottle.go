@@ -60,9 +60,13 @@ func startOfRound(r *hosting.Replica) roundStart {
 
 // noteRound learns from a complete round which share of the partition's records supersedes other records.
 func (l *producerLimits) noteRound(r *hosting.Replica, start roundStart) {
+	if r.Offsets().LogStart != start.logStart { // deleted records would look like superseded records
+		delete(l.superseding, r) // retention may delete during every round, so the old share could stay forever
+		return
+	}
 	covered := float64(r.Generation().Horizon-start.horizon) / float64(max(start.end-start.horizon, 1))
 	cleaned := min(covered, 1) * float64(start.uncleaned)
-	if cleaned <= 0 || r.Offsets().LogStart != start.logStart { // deleted records would look like superseded records
+	if cleaned <= 0 {
 		return
 	}
 	needed, _ := r.Reclaimable(r.Bytes())
