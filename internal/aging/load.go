@@ -43,6 +43,10 @@ type Counts struct {
 // ErrLost means that an acknowledged record is missing or has changed.
 var ErrLost = errors.New("an acknowledged record is lost")
 
+// errBehind accompanies ErrLost if a replica ends before the record. A former leader still answers fetches as a
+// follower, and may not have the record yet. The record counts as lost only if it stays missing for retryTimeout.
+var errBehind = errors.New("the replica ends before it")
+
 const (
 	retryPause = 100 * time.Millisecond
 	// retryTimeout is how long a step may keep failing.
@@ -113,7 +117,7 @@ func (l *Load) Round(ctx context.Context) error {
 func (l *Load) retry(ctx context.Context, step func(context.Context) error) error {
 	for deadline := time.Now().Add(retryTimeout); ; l.counts.Retries++ {
 		err := step(ctx)
-		if err == nil || errors.Is(err, ErrLost) {
+		if err == nil || errors.Is(err, ErrLost) && !errors.Is(err, errBehind) {
 			return err
 		}
 		if time.Now().After(deadline) || !sleep.For(ctx, retryPause) {

@@ -107,7 +107,9 @@ func (l *Load) verifyBatches(ctx context.Context, p *partition, from, to int) er
 				want = want[1:]
 			}
 		}
-		if len(want) == unread {
+		if len(want) == unread && want[0].offset >= f.end {
+			return fmt.Errorf("%w: %v lacks offset %d: %w, at %d", ErrLost, p, want[0].offset, errBehind, f.end)
+		} else if len(want) == unread {
 			return fmt.Errorf("%w: %v lacks the batch at offset %d; it ends at %d", ErrLost, p, want[0].offset, f.end)
 		}
 	}
