@@ -54,6 +54,8 @@ type figure struct {
 	total    allowance
 	// eachSite, if set, also applies to each site. It reveals a small leak beside large buffers.
 	eachSite *allowance
+	// atStart, if set, returns what a start leaves at each site. A restart moves a node's state to those sites.
+	atStart func(*sample) sites
 }
 
 var busyWork = allowance{percent: 15}
@@ -73,7 +75,8 @@ func (r *ageRun) figures() []figure {
 	siteBytes := &allowance{25, heapSlack / 2, heapPerSegment}
 	list := []figure{
 		{property: heapLevel, name: "live heap", sites: func(s *sample) sites { return s.heap },
-			total: allowance{5, heapSlack, heapPerSegment}, eachSite: siteBytes},
+			total: allowance{5, heapSlack, heapPerSegment}, eachSite: siteBytes,
+			atStart: func(s *sample) sites { return s.afterStop.heap }},
 		{property: heapLevel, name: "live objects", sites: func(s *sample) sites { return s.objects },
 			total: allowance{10, 200, 16}, eachSite: r.siteObjects()},
 		{property: goroutinesLevel, name: "goroutines", number: func(s *sample) int64 { return s.goroutines },
@@ -183,7 +186,11 @@ func (r *ageRun) checkFigure(f figure) error {
 	}
 	if f.eachSite != nil {
 		for _, site := range slices.Sorted(maps.Keys(f.sites(last))) {
-			rise := r.describeRise(samples, func(s *sample) int64 { return f.sites(s)[site] }, *f.eachSite)
+			a := *f.eachSite
+			if r.cfg.Restarts && f.atStart != nil { // a node's first restart may come late in the run
+				a.slack += max(f.atStart(first)[site]-f.sites(first)[site], 0) / int64(r.cfg.Nodes)
+			}
+			rise := r.describeRise(samples, func(s *sample) int64 { return f.sites(s)[site] }, a)
 			if rise != "" {
 				found = append(found, fmt.Sprintf("%s of %s %s", f.name, site, rise))
 			}

@@ -13,6 +13,32 @@ type diskMeter struct {
 	open                 atomic.Int64 // files
 }
 
+// diskCounts is a reading of one or several meters.
+type diskCounts struct{ calls, read, written, open int64 }
+
+func (m *diskMeter) counts() diskCounts {
+	return diskCounts{m.calls.Load(), m.read.Load(), m.written.Load(), m.open.Load()}
+}
+
+// diskMeters holds the meter of each node, in the order of their ids.
+type diskMeters []diskMeter
+
+// of returns the meter of a node, or nil if it has none.
+func (meters diskMeters) of(id int) *diskMeter {
+	if id > len(meters) {
+		return nil
+	}
+	return &meters[id-1]
+}
+
+func (meters diskMeters) sum() (all diskCounts) {
+	for i := range meters {
+		c := meters[i].counts()
+		all = diskCounts{all.calls + c.calls, all.read + c.read, all.written + c.written, all.open + c.open}
+	}
+	return all
+}
+
 // wrap returns a file system whose operations the meter counts. A nil meter returns the disk itself.
 func (m *diskMeter) wrap(disk vfs.FS) vfs.FS {
 	if m == nil {

@@ -8,6 +8,7 @@ import (
 	"io"
 	"maps"
 	"runtime"
+	"slices"
 	"strings"
 	"time"
 
@@ -34,9 +35,8 @@ type work struct {
 }
 
 func (r *ageRun) countWork() work {
-	m := r.c.meter
-	w := work{diskCalls: m.calls.Load(), diskBytes: m.read.Load() + m.written.Load(),
-		networkBytes: r.t.delivered.Load()}
+	disks := r.c.meters.sum()
+	w := work{diskCalls: disks.calls, diskBytes: disks.read + disks.written, networkBytes: r.t.delivered.Load()}
 	w.allocations, w.allocatedBytes = r.census.allocations()
 	return w
 }
@@ -78,13 +78,23 @@ const (
 )
 
 // measureIdleWork lets the nodes rest, and returns the least work of several periods. The other periods may have had a
-// task that runs seldom.
+// task that runs seldom. Nodes that have restarted check their files at different times, so each disk has its own least
+// period.
 func (r *ageRun) measureIdleWork(ctx context.Context) (least work) {
 	sleep.For(ctx, restTime)
+	calls, moved := make([][]int64, r.cfg.Nodes), make([][]int64, r.cfg.Nodes) // by node and period
 	for window := range idleWindows {
 		r.census.collect(nil)
-		began := r.countWork()
+		began, before := r.countWork(), make([]diskCounts, r.cfg.Nodes)
+		for i := range r.c.meters {
+			before[i] = r.c.meters[i].counts()
+		}
 		sleep.For(ctx, idleTime)
+		for i := range r.c.meters {
+			c := r.c.meters[i].counts()
+			calls[i] = append(calls[i], c.calls-before[i].calls)
+			moved[i] = append(moved[i], c.read+c.written-before[i].read-before[i].written)
+		}
 		w := r.countWork().since(began)
 		if window == 0 {
 			least = w
@@ -95,10 +105,17 @@ func (r *ageRun) measureIdleWork(ctx context.Context) (least work) {
 		if w.allocatedBytes.sum() < least.allocatedBytes.sum() {
 			least.allocatedBytes = w.allocatedBytes
 		}
-		least.diskCalls, least.diskBytes = min(least.diskCalls, w.diskCalls), min(least.diskBytes, w.diskBytes)
 		least.networkBytes = min(least.networkBytes, w.networkBytes)
 	}
+	least.diskCalls, least.diskBytes = sumOfLeast(calls), sumOfLeast(moved)
 	return least
+}
+
+func sumOfLeast(lists [][]int64) (sum int64) {
+	for _, list := range lists {
+		sum += slices.Min(list)
+	}
+	return sum
 }
 
 // scrape reads each node's metrics and the cluster's health, so that their labels and histories age too.
@@ -136,7 +153,7 @@ func (r *ageRun) notePeaks() {
 	}
 	s := &r.current
 	s.files, s.diskBytes = max(s.files, files), max(s.diskBytes, diskBytes)
-	s.openFiles = max(s.openFiles, r.c.meter.open.Load())
+	s.openFiles = max(s.openFiles, r.c.meters.sum().open)
 }
 
 // restart is the cost of a start, until all nodes serve and their coordinators have loaded their state.
@@ -153,9 +170,9 @@ const loadTime = 500 * time.Millisecond
 func (r *ageRun) measureQuietRestarts(ctx context.Context, s *sample) error {
 	const attemptsMax, roundBytesMin, roundTime = 3, 1 << 20, 5 * time.Second
 	for attempt := 1; ; attempt++ {
-		read := r.c.meter.read.Load()
+		read := r.c.meters.sum().read
 		err := r.measureRestarts(ctx, s)
-		quiet := r.cfg.Kind != aging.Compacting || r.c.meter.read.Load()-read < roundBytesMin
+		quiet := r.cfg.Kind != aging.Compacting || r.c.meters.sum().read-read < roundBytesMin
 		if err != nil || quiet || attempt == attemptsMax {
 			return err
 		}
@@ -183,13 +200,13 @@ func (r *ageRun) measureRestarts(ctx context.Context, s *sample) error {
 	}
 	for _, cost := range []*restart{&s.afterCut, &s.afterStop} {
 		_, allocated := r.census.allocations()
-		read := c.meter.read.Load()
+		read := c.meters.sum().read
 		if err = startAll(ctx, c, c.founders); err == nil {
 			sleep.For(ctx, loadTime)
 			_, now := r.census.allocations()
 			objects, heap := r.census.live()
 			*cost = restart{now.minus(allocated), heap.minus(s.heap), objects.minus(s.objects),
-				c.meter.read.Load() - read}
+				c.meters.sum().read - read}
 		}
 		if c.close(); err != nil {
 			break

@@ -34,7 +34,7 @@ type cluster struct {
 	// diskLimits, if set, gives each process a limited disk with an empty page cache.
 	diskLimits *simdisk.Limits
 	configure  func(*engine.Config) // if set, changes the config of each start
-	meter      *diskMeter           // if set, counts the disk operations of all nodes
+	meters     diskMeters           // if set, they count the disk operations
 }
 
 // node is a simulated machine. It runs at most one dyno process at a time.
@@ -119,7 +119,7 @@ func (n *node) start() {
 	}
 	l := &process{host: n.c.net.host(n.id), ready: make(chan struct{})}
 	n.proc = l
-	disk := n.c.meter.wrap(n.disk)
+	disk := n.c.meters.of(n.id).wrap(n.disk)
 	cfg := engine.Config{
 		DataDir: dataDir, KafkaAddr: addr(n.id, 9092), RaftAddr: addr(n.id, 9192), AdminAddr: addr(n.id, 9292),
 		Rack: fmt.Sprintf("%c/%d", 'a'+n.id%2, n.id), Timeouts: n.c.timeouts, // two sites
