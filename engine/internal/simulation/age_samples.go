@@ -194,6 +194,10 @@ func (r *ageRun) measureRestarts(ctx context.Context, s *sample) error {
 	c.configure = func(cfg *engine.Config) {
 		scaled(cfg)
 		cfg.WAL.SortAfter, cfg.Limits.RetentionEvery, cfg.Scrub.Off = time.Hour, time.Hour, true
+		// Steady always has dead space, whose trims would triple the cost of some starts and miss the other starts.
+		if r.cfg.Kind == aging.Steady {
+			cfg.WAL.MoveEvery = time.Hour
+		}
 	}
 	for i, n := range r.c.founders {
 		c.founders[i].disk = n.disk.Crash(r.rng.Uint64())
