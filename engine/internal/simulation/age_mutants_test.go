@@ -32,9 +32,11 @@ func TestLongMutantsOfAge(t *testing.T) {
 	if os.Getenv("DYNO_LONG") == "" {
 		t.Skip("set DYNO_LONG=1")
 	}
+	saturating := AgeConfigOf(4)
+	saturating.Epochs = 4 // in a longer run, the mutant's WAL grows until a start times out before any bound is checked
 	detectAgeMutants(t, map[AgeConfig]map[string][]property{
 		AgeConfigOf(2): {"never-merge": {heapLevel, diskBound}},
-		AgeConfigOf(4): {"no-budget": {diskBound}},
+		saturating:     {"no-budget": {diskBound}},
 		AgeConfigOf(5): {"unbounded-peak": {diskBound}},
 	})
 }
