@@ -3,7 +3,11 @@ package reclaim
 import (
 	"sync"
 	"testing"
+	"testing/synctest"
 
+	"dyno/engine/ids"
+	"dyno/engine/internal/hosting/hostingtest"
+	"dyno/engine/partition"
 	"dyno/engine/store"
 	"dyno/internal/iosched"
 	"dyno/wal/vfs"
@@ -75,4 +79,27 @@ func TestSlowFreeingReportsPressure(t *testing.T) {
 	if after := disk.DeadSpace(); during != 1 || after != 0 {
 		t.Errorf("the pressure is %v while space is freed, and %v afterwards", during, after)
 	}
+}
+
+// The files and the allowed dead space together stay within twice the stored batches, also if holes leave large rims.
+func TestRimsLeaveLessRoomForDeadSpace(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const segmentBytes = 64 << 10
+		f := newFixture(t, segmentBytes)
+		f.offloader.cfg.MayShare = func() bool { return false }
+		r := f.Host(hostingtest.Spec(0))
+		f.Fill(r, 600, 5000)
+		must(t, f.offloader.Offload(r, r.AppliedIndex()))
+		must(t, r.Files.Seal(r.CheckpointState()))
+		_, err := r.Files.Hollow(r.Files.Last(), store.Hollowing{
+			Covers:  func(index ids.LogIndex, _, _ ids.Offset) bool { return index%4 == 0 },
+			Remains: new(partition.Obsolete).Hollow,
+		})
+		must(t, err)
+		u, dead := r.Files.Usage(), f.offloader.DeadBytesMax()
+		used := u.DataBytes + u.RimBytes + u.IndexBytes + dead + overheadSegments*segmentBytes
+		if u.RimBytes <= lateSegments*segmentBytes || used > 2*u.DataBytes {
+			t.Errorf("%+v and %d bytes of dead space take %d bytes", u, dead, used)
+		}
+	})
 }
