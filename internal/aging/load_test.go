@@ -7,12 +7,13 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kfake"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"dyno/internal/simtest"
 )
 
 // start runs ten rounds of one topic against a fake cluster.
-func start(t *simtest.T, topic Topic) (*Load, *partition) {
+func start(t *simtest.T, topic Topic) (*Load, *partition, *kfake.Cluster) {
 	fake, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.ListenFn(t.Net.ListenOn))
 	if err != nil {
 		t.Fatal(err)
@@ -29,7 +30,7 @@ func start(t *simtest.T, topic Topic) (*Load, *partition) {
 	if err = errors.Join(err, l.Verify(t.Context())); err != nil || l.Counts().Records != 10*2*2*3 {
 		t.Fatalf("the load has the counts %+v and the error %v, want 120 records", l.Counts(), err)
 	}
-	return l, l.topics[0].partitions[1]
+	return l, l.topics[0].partitions[1], fake
 }
 
 // Each case makes the load believe in an acknowledged record that the cluster does not have.
@@ -47,13 +48,28 @@ func TestVerifyDetectsLosses(t *testing.T) {
 		"a missing tombstone": {Topic{Keys: 100}, func(p *partition) { p.keys[3] = key{generation: 1} }},
 	} {
 		simtest.Parallel(t, name, func(t *simtest.T) {
-			l, p := start(t, c.topic)
+			l, p, _ := start(t, c.topic)
 			c.lose(p)
 			if err := l.Verify(t.Context()); !errors.Is(err, ErrLost) {
 				t.Errorf("Verify returned %v, want ErrLost", err)
 			}
 		})
 	}
+}
+
+// A former leader that has restarted answers as a follower, and may not have the records yet.
+func TestReplicaThatIsBehindIsNoLoss(t *testing.T) {
+	simtest.Run(t, func(t *simtest.T) {
+		l, _, fake := start(t, Topic{})
+		fake.ControlKey(kmsg.Fetch.Int16(), func(req kmsg.Request) (kmsg.Response, error, bool) { // answers once
+			empty := req.ResponseKind().(*kmsg.FetchResponse)
+			empty.Topics = []kmsg.FetchResponseTopic{{Partitions: make([]kmsg.FetchResponseTopicPartition, 1)}}
+			return empty, nil, true
+		})
+		if err := l.Verify(t.Context()); err != nil || l.Counts().Retries != 1 {
+			t.Errorf("Verify returned %v after %d retries, want success after 1", err, l.Counts().Retries)
+		}
+	})
 }
 
 func TestSeedDeterminesPlan(t *testing.T) {
