@@ -36,6 +36,9 @@ func (p *Process) Ended() bool {
 	}
 }
 
+// signalledExit plus the number of a signal is the exit code of a JVM that has shut down cleanly after that signal.
+const signalledExit = 128
+
 // End sends sig to the child and waits for it to exit. It kills the child if the grace period expires. It returns the
 // Monotonic time at which the signal was sent. Unless sig is SIGKILL, an unclean exit is an error.
 func (p *Process) End(sig syscall.Signal, grace time.Duration) (at int64, err error) {
@@ -46,7 +49,7 @@ func (p *Process) End(sig syscall.Signal, grace time.Duration) (at int64, err er
 	if !p.signalAndWait(sig, grace) {
 		return at, fmt.Errorf("%s did not exit within %v and was killed", p.Name, grace)
 	}
-	if p.Err != nil && sig != syscall.SIGKILL {
+	if p.Err != nil && sig != syscall.SIGKILL && p.Cmd.ProcessState.ExitCode() != signalledExit+int(sig) {
 		return at, fmt.Errorf("%s exited with %w; %s", p.Name, p.Err, p.LastWords())
 	}
 	return at, nil

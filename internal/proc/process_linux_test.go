@@ -2,10 +2,13 @@ package proc
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"os/exec"
 	"slices"
 	"strings"
+	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -40,6 +43,24 @@ func TestStopKillsTheDeafAndItsGroup(t *testing.T) {
 	}
 	if err := p.Stop(time.Second); err == nil {
 		t.Error("a second Stop lost the child's exit error")
+	}
+}
+
+// After SIGTERM, dyno exits with 0, and Apache Kafka with 143.
+func TestEndAcceptsOnlyCleanExits(t *testing.T) {
+	for code, clean := range map[int]bool{0: true, 143: true, 1: false, 137: false} {
+		trapped := make(chan struct{})
+		announce := sync.OnceFunc(func() { close(trapped) })
+		cmd := exec.Command("sh", "-c", fmt.Sprintf("trap 'exit %d' TERM; echo; while :; do :; done", code))
+		cmd.Stdout, cmd.WaitDelay = &Lines{OnLine: func(string) { announce() }}, time.Minute
+		p, err := Launch("a child", cmd)
+		if err != nil {
+			t.Fatal(err)
+		}
+		<-trapped
+		if _, err := p.End(syscall.SIGTERM, time.Minute); (err == nil) != clean {
+			t.Errorf("after the exit code %d, End returned %v", code, err)
+		}
 	}
 }
 
