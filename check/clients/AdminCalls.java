@@ -195,6 +195,13 @@ public class AdminCalls {
 				equal(null, info.getFutureReplicaLogDir());
 			}
 		});
+		check("alterReplicaLogDirs", () -> {
+			for (int node : replicaIds(TOPIC)) {
+				var replica = new TopicPartitionReplica(TOPIC, 0, node);
+				var info = admin.describeReplicaLogDirs(List.of(replica)).all().get().get(replica);
+				admin.alterReplicaLogDirs(Map.of(replica, info.getCurrentReplicaLogDir())).all().get();
+			}
+		});
 	}
 
 	/** On one node, every reassignment keeps the replica where it is, and no election is needed. */

@@ -24,12 +24,12 @@
     - field: ApiVersions v\d (Finalized|Supported)Features/(eligible\.leader\.replicas|group|kraft|metadata|share)\.version:.* dyno null
     - field: 'ApiVersions v3 SupportedFeatures: Kafka \{metadata\.version: \{[^}]*\}\}, dyno null'
 
-- what: log directories and client metrics
-  kafka: several directories on a broker; subscriptions to client metrics
-  dyno: AlterReplicaLogDirs and ListConfigResources are not advertised
-  reason: a node has one directory and collects no client metrics
+- what: client metrics
+  kafka: subscriptions to client metrics
+  dyno: ListConfigResources is not advertised
+  reason: a node collects no client metrics
   seen:
-    - field: ApiVersions v\d ApiKeys/(AlterReplicaLogDirs|ListConfigResources):.* dyno null
+    - field: ApiVersions v\d ApiKeys/ListConfigResources:.* dyno null
 
 - what: '`cleanup.policy`'
   kafka: delete, compact, both or neither

@@ -120,6 +120,7 @@ var (
 //	$a.producer  the producer id that the client has received
 //	$a.session   the id of the latest fetch session that the client has received
 //	$epoch       the leader epoch of the first partition of the newest topic
+//	$dir         the log directory in the latest answer to DescribeLogDirs
 //	$time        a timestamp ten minutes before the scenario began
 //	$nodes, $all the number of nodes, and the list of their ids
 //

@@ -331,6 +331,10 @@ func (s *session) learn(client string, resp kmsg.Response) {
 		if r.SessionID != 0 {
 			s.variables[client+".session"] = int64(r.SessionID)
 		}
+	case *kmsg.DescribeLogDirsResponse:
+		for _, dir := range r.Dirs {
+			s.variables["$dir"] = dir.Dir
+		}
 	case *kmsg.MetadataResponse:
 		for _, t := range r.Topics {
 			s.learnTopic(t.Topic, t.TopicID)

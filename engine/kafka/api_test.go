@@ -138,8 +138,11 @@ func requestsAbout(t *fakeTopic) []kmsg.Request {
 	ld.Topics = []kmsg.DescribeLogDirsRequestTopic{{Topic: t.name, Partitions: []int32{0}}}
 	dp.Topics, dp.Cursor = []kmsg.DescribeTopicPartitionsRequestTopic{{Topic: t.name}},
 		&kmsg.DescribeTopicPartitionsRequestCursor{Topic: t.name}
+	ad := kmsg.NewPtrAlterReplicaLogDirsRequest()
+	ad.Dirs = []kmsg.AlterReplicaLogDirsRequestDir{
+		{Dir: "d", Topics: []kmsg.AlterReplicaLogDirsRequestDirTopic{{Topic: t.name, Partitions: []int32{0}}}}}
 
-	return []kmsg.Request{ld, dp, dr, ip, oe, dc, cp, ac, alterOf(resourceTopic, t.name, "retention.ms=8")}
+	return []kmsg.Request{ld, ad, dp, dr, ip, oe, dc, cp, ac, alterOf(resourceTopic, t.name, "retention.ms=8")}
 }
 
 // request picks one kind of request for topic t.
@@ -261,7 +264,7 @@ func TestApiVersions(t *testing.T) {
 	}
 	req.Version = 0
 	resp = parse(t, req, b).(*kmsg.ApiVersionsResponse)
-	if code(resp.ErrorCode) != codeUnsupportedVersion || len(resp.ApiKeys) != 54 {
+	if code(resp.ErrorCode) != codeUnsupportedVersion || len(resp.ApiKeys) != 55 {
 		t.Errorf("unknown version: %+v", resp)
 	}
 }

@@ -13,6 +13,7 @@ const (
 	codeLeaderNotAvailable      code = 5
 	codeNotLeader               code = 6
 	codeRequestTimedOut         code = 7
+	codeReplicaNotAvailable     code = 9
 	codeMessageTooLarge         code = 10
 	codeCoordinatorLoading      code = 14
 	codeCoordinatorNotAvailable code = 15
@@ -45,6 +46,7 @@ const (
 	codeSecurityDisabled        code = 54
 	codeNotAttempted            code = 55
 	codeKafkaStorage            code = 56
+	codeLogDirNotFound          code = 57
 	codeLoginFailed             code = 58
 	codeTokensDisabled          code = 61
 	codeTokenNotAllowed         code = 64

@@ -62,6 +62,7 @@ var permissions = [apiKeyMax + 1]permission{
 	kmsg.DescribeTransactions: {access.TransactionalID: access.Describe, access.Topic: access.Describe},
 	kmsg.ListTransactions:     {access.TransactionalID: access.Describe},
 
+	kmsg.AlterReplicaLogDirs:          {access.Cluster: access.Alter},
 	kmsg.DescribeLogDirs:              {access.Cluster: access.Describe},
 	kmsg.ElectLeaders:                 {access.Cluster: access.Alter},
 	kmsg.AlterPartitionAssignments:    {access.Cluster: access.Alter},

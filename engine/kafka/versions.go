@@ -59,6 +59,7 @@ func init() {
 		23:             {"OffsetForLeaderEpoch", 2, 4, 4, shapeEpochEnd, handleEpochEnd},
 		32:             {"DescribeConfigs", 1, 4, 4, shapeDescribeConfigs, handleDescribeConfigs},
 		33:             {"AlterConfigs", 0, 2, 2, shapeAlterConfigs, handleAlterConfigs},
+		34:             {"AlterReplicaLogDirs", 1, 2, 2, shapeAlterReplicaLogDirs, handleAlterReplicaLogDirs},
 		35:             {"DescribeLogDirs", 1, 4, 2, shapeDescribeLogDirs, handleDescribeLogDirs},
 		37:             {"CreatePartitions", 0, 3, 2, shapeCreatePartitions, handleCreatePartitions},
 		42:             {"DeleteGroups", 0, 2, 2, shapeDeleteGroups, handleDeleteGroups},

@@ -48,6 +48,7 @@ var situations = map[string]situation{
 	"wide-past-budget": {play: (*mixedLoad).spreadPastBudget, setUp: func(n *node, _ int) { n.cfg.WAL = tightWAL }},
 	"long-pipes":       {play: (*mixedLoad).fillLongPipes, setUp: func(n *node, _ int) { n.cfg.WAL = roomyWAL }},
 	"monitoring":       {play: (*mixedLoad).monitor},
+	"log-dirs":         {play: (*mixedLoad).moveToLogDir},
 	"small-backlog": {play: (*mixedLoad).catchUpInSmallBatches, setUp: func(n *node, _ int) {
 		n.cfg.WAL, n.cfg.WAL.TailBytes = roomyWAL, 256<<10
 	}},

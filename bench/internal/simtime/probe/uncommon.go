@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
@@ -35,6 +36,16 @@ func (l *mixedLoad) serveUncommonClients() {
 	l.holdTransaction()
 	l.loseMember()
 	l.readCompacted()
+}
+
+// moveToLogDir is not among the calls of the generated workloads, because those workloads would then fail on an older
+// commit, which lacks the API.
+func (l *mixedLoad) moveToLogDir() {
+	c := l.newCaller(l.topic)
+	moves := kadm.AlterReplicaLogDirsReq{l.nodes[0].cfg.DataDir: c.partitions}
+	l.measureCalls("calls", []call{{"alter-replica-log-dirs", func(string) response {
+		return reply(c.adm.AlterBrokerReplicaLogDirs(c.ctx, 1, moves))
+	}}}, true)
 }
 
 // transform measures an application that consumes and produces in transactions, and its successor after a crash.
