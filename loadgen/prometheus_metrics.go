@@ -16,6 +16,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	"dyno/internal/httplimit"
 )
 
 // Metrics serves the Prometheus metrics of a running load. The number of series grows only with the number of brokers.
@@ -39,7 +41,8 @@ func ServeMetrics(address string) (*Metrics, error) {
 	m, registry, mux := &Metrics{listener: listener}, prometheus.NewRegistry(), http.NewServeMux()
 	registry.MustRegister(latestMetrics{m}, collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{MaxRequestsInFlight: scrapesMax}))
-	m.server = &http.Server{Handler: mux, ReadHeaderTimeout: scrapeTimeout, WriteTimeout: scrapeTimeout}
+	m.server = httplimit.NewServer(mux)
+	m.server.WriteTimeout = scrapeTimeout
 	m.serving.Go(func() { _ = m.server.Serve(listener) }) // returns when Close is called
 	return m, nil
 }

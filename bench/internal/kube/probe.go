@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"dyno/bench/internal/process"
+	"dyno/internal/httplimit"
 	"dyno/internal/textfile"
 
 	"github.com/prometheus/procfs"
@@ -34,7 +35,8 @@ func ServeProbe(ctx context.Context) error {
 	mux.HandleFunc("GET /commit", func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprint(w, commitOf(neighbours()))
 	})
-	server := &http.Server{Addr: net.JoinHostPort(ip, probePort), Handler: mux, ReadHeaderTimeout: probeTimeout}
+	server := httplimit.NewServer(mux)
+	server.Addr = net.JoinHostPort(ip, probePort)
 	defer context.AfterFunc(ctx, func() { _ = server.Close() })()
 	if err := server.ListenAndServe(); ctx.Err() == nil {
 		return err

@@ -33,6 +33,7 @@ import (
 	"dyno/engine/multiraft"
 	"dyno/engine/variants"
 	"dyno/internal/access"
+	"dyno/internal/httplimit"
 	"dyno/internal/problem"
 	"dyno/internal/tlsconn"
 )
@@ -112,8 +113,7 @@ type Server struct {
 // Listen starts to serve on l, which the Server then owns.
 func Listen(l net.Listener, cfg Config) *Server {
 	s := &Server{Config: cfg, Addr: l.Addr(), served: make(chan struct{})}
-	s.http = &http.Server{Handler: s.mux(), ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute,
-		MaxHeaderBytes: 64 << 10}
+	s.http = httplimit.NewServer(s.mux())
 	if cfg.TLS != nil {
 		l = tls.NewListener(l, cfg.TLS)
 		s.http.ErrorLog = log.New(io.Discard, "", 0) // Each failed handshake would otherwise write a line.
