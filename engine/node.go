@@ -33,6 +33,7 @@ import (
 	"dyno/internal/access"
 	"dyno/internal/iosched"
 	"dyno/internal/problem"
+	"dyno/internal/tlsconn"
 	"dyno/wal"
 )
 
@@ -62,6 +63,8 @@ type Node struct {
 	access     *backend.Access
 	guard      *access.Guard
 	reserve    *reclaim.Reserve
+
+	certificates *tlsconn.Watch
 
 	// Open creates the following components during startup.
 	admin        *adminhttp.Server

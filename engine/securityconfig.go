@@ -52,7 +52,8 @@ type SecurityConfig struct {
 	AdminTLS *tls.Config
 	// PeerPlaintext lets a node with Config.PeerTLS also talk to nodes without TLS, while a cluster moves to TLS.
 	PeerPlaintext bool
-	// Certificates lets the node warn before a certificate expires. A key is peer_tls, admin_tls or listeners.NAME.
+	// Certificates lets the node warn before a certificate expires, and close the connections whose CA has been
+	// removed. A key is peer_tls, admin_tls or listeners.NAME.
 	Certificates map[string]func() CertificatesInUse
 }
 
@@ -155,7 +156,8 @@ func (n *Node) listenKafka() error {
 		})
 		rules, _ := access.ParsePrincipalRules(l.PrincipalRules) // Open has checked the rules.
 		n.endpoints = append(n.endpoints, kafka.Endpoint{Name: l.Name, Listener: socket, TLS: l.TLS,
-			Advertised: cmp.Or(l.Advertised, socket.Addr().String()), Mechanisms: l.Mechanisms, Principals: rules})
+			Advertised: cmp.Or(l.Advertised, socket.Addr().String()), Mechanisms: l.Mechanisms, Principals: rules,
+			Trust: n.certificates.Trust("listeners." + l.Name)})
 	}
 	return nil
 }

@@ -17,7 +17,7 @@ const certificateInterval = 2 * time.Second
 
 // watchCertificates runs early in the start, because a node with an expired certificate never finishes starting.
 func (n *Node) watchCertificates() *tlsconn.Watch {
-	w := &tlsconn.Watch{Ports: n.cfg.Security.Certificates, Log: n.logger}
+	w := n.certificates
 	if len(w.Ports) > 0 {
 		w.Check(time.Now())
 		n.onClose(lifecycle.Every(certificateInterval, func(context.Context) { w.Check(time.Now()) }).Close)

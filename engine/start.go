@@ -39,6 +39,7 @@ import (
 	"dyno/internal/indexcache"
 	"dyno/internal/iosched"
 	"dyno/internal/problem"
+	"dyno/internal/tlsconn"
 	"dyno/wal"
 	"dyno/wal/vfs"
 )
@@ -151,6 +152,7 @@ func newNode(c Config, dir *datadir.Dir) *Node {
 		replicas: hosting.NewManager(), memory: c.divideMemory()}
 	n.replicasMax.Store(int64(n.memory.ReplicasMax(memory.State{})))
 	n.life = lifecycle.NewState(n.logger)
+	n.certificates = &tlsconn.Watch{Ports: c.Security.Certificates, Log: n.logger}
 	n.reserve = reclaim.NewReserve(c.FS, dir.Path, c.reserves().FileBytes())
 	n.events = events.NewQueue(eventLog{n.logger, dir, n.life, n.wake, c.Listener})
 	meta := metastore.Config{
@@ -174,8 +176,8 @@ func newNode(c Config, dir *datadir.Dir) *Node {
 	if len(c.Peers) > 0 {
 		n.peers = peers.New(peers.Config{
 			Dir: dir, Peers: c.Peers, Listen: c.RaftAddr, Network: c.Network, TLS: c.PeerTLS,
-			Plaintext: c.Security.PeerPlaintext,
-			GRPC:      c.PeerTransport != TransportTCP, Stock: c.PeerTransport == TransportGRPCStock,
+			Plaintext: c.Security.PeerPlaintext, Trust: n.certificates.Trust("peer_tls"),
+			GRPC: c.PeerTransport != TransportTCP, Stock: c.PeerTransport == TransportGRPCStock,
 			Self: gossip.Info{
 				Incarnation: uint64(c.Now().UnixNano()), Peer: raftAddr, Kafka: c.AdvertisedKafka, Admin: c.AdminAddr,
 				Rack: c.Rack,
@@ -454,6 +456,9 @@ func (n *Node) startLoops() error {
 		n.onClose(n.rebalancer.StartBalancer().Close)
 		n.onClose(leadership.WatchFullPeers(n.leading, n.wake.fullPeers).Close)
 		n.onClose(startMemoryTrimmer(n.raft, n.peers.Transport).Close)
+	}
+	if n.peers != nil && n.cfg.Security.Certificates["peer_tls"] != nil {
+		n.onClose(lifecycle.Every(peers.TrialInterval, n.peers.TryCertificate).Close)
 	}
 	n.clock = newClockWatch(n.cfg.Now, n.raft, n.logger)
 	n.onClose(lifecycle.Every(clockInterval, n.checkSelf).Close)

@@ -10,6 +10,7 @@ import (
 
 	"dyno/engine/ids"
 	"dyno/internal/access"
+	"dyno/internal/tlsconn"
 )
 
 // DefaultListener is the name of the listener in Config.Listener.
@@ -23,6 +24,8 @@ type Endpoint struct {
 	Advertised string
 	// TLS is nil for plaintext connections.
 	TLS *tls.Config
+	// Trust closes the connections of clients whose CA has been removed. It may be nil.
+	Trust *tlsconn.Trust
 	// Mechanisms lists the SASL mechanisms with which clients must log in. If it is empty, a client's identity comes
 	// from its certificate and Principals. A client without a certificate is anonymous.
 	Mechanisms []string

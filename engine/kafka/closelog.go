@@ -32,7 +32,7 @@ var closeCauses = [reasonCount]string{
 	closedLoginTimeout: "the client did not finish its TLS handshake or its login in time",
 	closedQuota:        "the client has exceeded its produce quota by more than five minutes",
 	closedOverloaded:   "the client's Produce request has waited too long for an overloaded partition",
-	closedSessionEnded: "the session or the client's certificate has expired, or the user was deleted",
+	closedSessionEnded: "the session or the client's certificate has expired, or the user or the CA was removed",
 }
 
 // closeLog logs why the broker closed connections. It is rate-limited, so a client that reconnects in a loop cannot

@@ -21,7 +21,7 @@ const (
 	closedNotLoggedIn // a request arrived before the login
 	closedLoginFailed
 	closedLoginTimeout
-	closedSessionEnded // the session or the certificate expired, or the user was deleted
+	closedSessionEnded // the session or the certificate expired, or the user or the CA was removed
 	closedQuota        // the client has reconnected although it has far exceeded its quota
 	closedOverloaded   // a Produce request has waited too long for memory
 	closedOutdated     // the node is cut off, and the client should ask another node

@@ -27,7 +27,8 @@ import (
 //     other request after the end of the session closes the connection.
 //   - On a listener without SASL, both requests get ILLEGAL_SASL_STATE.
 //
-// Differs from Kafka: a session also ends when its user is deleted, or when the client's certificate expires.
+// Differs from Kafka: a session also ends when its user is deleted, or when the client's certificate expires or
+// loses its CA.
 //
 // The connection's reader goroutine runs the login, because it must know the client before it submits a Produce.
 var (
@@ -112,12 +113,13 @@ func (c *conn) handshake() bool {
 
 func (c *conn) identify(t *tlsconn.Conn) error {
 	if err := t.Handshake(); err != nil {
-		return err
+		return tlsconn.Explain(err)
 	}
 	chains := t.ConnectionState().VerifiedChains
 	if len(chains) == 0 {
 		return nil
 	}
+	t.Follow(c.endpoint.Trust, func() { c.closeFor(closedSessionEnded) })
 	cert := chains[0][0]
 	c.rd.session.certificateEnds = max(cert.NotAfter.Sub(c.srv.start), 1)
 	if c.rd.session.pending {

@@ -31,6 +31,9 @@ var (
 		Action: "Find out what has deleted or replaced files in the data directory. Do not stop another node."})
 	ReplicaStopped = define(Kind{Name: "replica_stopped", Title: "Replica stopped",
 		Action: "Remove the cause that the error names, and restart the node."})
+	CertificateUntrusted = define(Kind{Name: "certificate_untrusted", Title: "Peer certificate not trusted",
+		Action: "The nodes cannot open new connections to each other. Add the missing CA to peer_tls.ca, or replace " +
+			"the certificate. Do not restart a node before that."})
 	PeerFailing = define(Kind{Name: "peer_failing", Title: "Connection between nodes failing",
 		Action: "Check the firewall, the routes and the peer addresses of the nodes. Do not stop another node."})
 	MetadataOld = define(Kind{Name: "metadata_old", Title: "Metadata out of date",

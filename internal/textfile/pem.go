@@ -13,10 +13,9 @@ import (
 // Certificates reads CA certificates from a PEM file.
 func Certificates(path string) (*x509.CertPool, error) {
 	pool := x509.NewCertPool()
-	b, err := readPEM(path)
-	if err == nil && !pool.AppendCertsFromPEM(b) {
-		err = fmt.Errorf("%s contains no PEM certificate: want a block that begins with -----BEGIN CERTIFICATE-----",
-			path)
+	b, err := ReadBundle(path)
+	for _, ca := range b.CAs {
+		pool.AddCert(ca)
 	}
 	return pool, err
 }
@@ -30,6 +29,38 @@ func CertificateList(path string) (list []*x509.Certificate, err error) {
 		}
 	}
 	return list, err
+}
+
+// Bundle is the content of a PEM file of CAs.
+type Bundle struct {
+	CAs []*x509.Certificate
+	// Incomplete is true if a block lacks its end or is damaged, as in a file that is still being written.
+	Incomplete bool
+}
+
+// ReadBundle reads a PEM file, which must contain at least one certificate.
+func ReadBundle(path string) (Bundle, error) {
+	const begin = "-----BEGIN"
+	text, err := readPEM(path)
+	if err != nil {
+		return Bundle{}, err
+	}
+	var b Bundle
+	blocks := 0
+	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+		blocks++
+		cert, err := x509.ParseCertificate(block.Bytes)
+		if err == nil && block.Type == "CERTIFICATE" && len(block.Headers) == 0 {
+			b.CAs = append(b.CAs, cert)
+		}
+	}
+	if len(b.CAs) == 0 {
+		return b, fmt.Errorf("%s contains no PEM certificate: want a block that begins with %s CERTIFICATE-----", path,
+			begin)
+	}
+	unendedLine := text[bytes.LastIndexByte(text, '\n')+1:]
+	b.Incomplete = bytes.Count(text, []byte(begin)) > blocks || bytes.HasPrefix(unendedLine, []byte("-"))
+	return b, nil
 }
 
 // KeyPair reads a certificate and its private key from PEM files. Intermediate certificates may follow the certificate

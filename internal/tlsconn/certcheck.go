@@ -12,6 +12,9 @@ import (
 // checkReplacement returns an error if the other side would refuse the next files for a reason that does not apply to
 // the files in use. A flaw that both share is evidently tolerated, and must not prevent a renewal.
 func (f *Files) checkReplacement(used, next *material) error {
+	if next.incomplete && !used.incomplete {
+		return fmt.Errorf("a certificate in %s is incomplete", f.ca)
+	}
 	if err := checkPeriod(next.chain[0]); err != nil || checkPeriod(used.chain[0]) != nil {
 		return err // Any valid certificate is better than an expired certificate.
 	}
@@ -36,7 +39,10 @@ func checkPeriod(c *x509.Certificate) error {
 func (f *Files) checkPurpose(m *material) error {
 	switch usages := m.chain[0].ExtKeyUsage; {
 	case f.Peer:
-		return Verify(m.chain, m.cas)
+		if err := Verify(m.chain, m.cas); err != nil {
+			return fmt.Errorf("check it against the CAs in %s: %w", f.ca, err)
+		}
+		return nil
 	case len(usages) == 0, slices.Contains(usages, x509.ExtKeyUsageServerAuth),
 		slices.Contains(usages, x509.ExtKeyUsageAny):
 		return nil

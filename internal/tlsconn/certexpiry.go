@@ -3,10 +3,12 @@ package tlsconn
 import (
 	"bytes"
 	"cmp"
+	"crypto/tls"
 	"crypto/x509"
 	"fmt"
 	"log/slog"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -31,19 +33,40 @@ func (f *Files) InUse() InUse {
 	return InUse{m.chain, m.authorities, f.Refused()}
 }
 
-// Watch reports certificates that expire. Open connections hide an expiry until a node or a client reconnects.
+// Watch reports certificates that expire. Open connections hide an expiry until a node or a client reconnects. A
+// Watch also passes the current certificates of each port to the port's Trust.
 type Watch struct {
 	Ports map[string]func() InUse // by the name of the port's setting
 	Log   *slog.Logger
 
 	last atomic.Pointer[map[string]InUse]
+
+	mu     sync.Mutex // guards trusts
+	trusts map[string]*Trust
 }
 
-// Check reads the certificates of all ports, and raises or clears their problems.
+// Trust returns the Trust of a port. If Ports lacks the port, the Trust closes no connection. A nil Watch returns nil.
+func (w *Watch) Trust(port string) *Trust {
+	if w == nil {
+		return nil
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.trusts == nil {
+		w.trusts = map[string]*Trust{}
+	}
+	if w.trusts[port] == nil {
+		w.trusts[port] = &Trust{log: w.Log.With("port", port), sessions: map[*tls.Conn]*session{}}
+	}
+	return w.trusts[port]
+}
+
+// Check reads the certificates of all ports, and raises or clears their problems. Calls must not overlap.
 func (w *Watch) Check(now time.Time) {
 	all := map[string]InUse{}
 	for name, read := range w.Ports {
 		u := read()
+		w.Trust(name).update(u, now)
 		u.CAs = withoutRenewed(u.CAs, now)
 		all[name] = u
 		invalid, expiring := u.check(now)

@@ -19,7 +19,7 @@ const checkInterval = time.Second
 
 // Files holds a certificate, its key and optionally the CAs that sign the certificates of the other side. A handshake
 // reloads the PEM files if they have changed. If the new files are unusable, for example because only one of them has
-// been replaced so far, the previous content stays in use. Open connections are not affected.
+// been replaced so far, the previous content stays in use. A Trust applies the new CAs to open connections.
 type Files struct {
 	cert, key, ca string
 	log           *slog.Logger
@@ -38,6 +38,7 @@ type material struct {
 	cas  *x509.CertPool // nil if there is no CA file
 
 	chain, authorities []*x509.Certificate // the certificates in pair, and the certificates in cas
+	incomplete         bool                // a block of the CA file is cut off or damaged
 }
 
 // check records when the files were last read, and their checksum at that time.
@@ -65,12 +66,11 @@ func (f *Files) load() (err error) {
 	}
 	var m material
 	if f.ca != "" {
-		if m.cas, err = textfile.Certificates(f.ca); err != nil {
+		bundle, err := textfile.ReadBundle(f.ca)
+		if err != nil {
 			return err
 		}
-		if m.authorities, err = textfile.CertificateList(f.ca); err != nil {
-			return err
-		}
+		m = material{cas: poolOf(bundle.CAs), authorities: bundle.CAs, incomplete: bundle.Incomplete}
 	}
 	if m.pair, err = textfile.KeyPair(f.cert, f.key); err != nil {
 		return err
@@ -157,15 +157,19 @@ func Mutual(current func() (*tls.Certificate, *x509.CertPool)) *tls.Config {
 
 // Verify checks that a chain of certificates, which starts with the leaf, leads to one of the CAs.
 func Verify(chain []*x509.Certificate, cas *x509.CertPool) error {
+	return verifyAt(chain, cas, time.Now())
+}
+
+func verifyAt(chain []*x509.Certificate, cas *x509.CertPool, at time.Time) error {
 	if len(chain) == 0 {
 		return errors.New("the peer presented no certificate")
 	}
-	rest := x509.NewCertPool()
-	for _, c := range chain[1:] {
-		rest.AddCert(c)
-	}
 	_, err := chain[0].Verify(x509.VerifyOptions{
-		Roots: cas, Intermediates: rest, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny},
+		Roots: cas, Intermediates: poolOf(chain[1:]), CurrentTime: at,
+		KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny},
 	})
-	return err
+	if err != nil {
+		return Explain(&tls.CertificateVerificationError{UnverifiedCertificates: chain, Err: err})
+	}
+	return nil
 }

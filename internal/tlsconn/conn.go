@@ -1,5 +1,5 @@
-// Package tlsconn provides the TLS connections of a node (conn.go), reloads their certificates (certreload.go), and
-// generates certificates for a local cluster (authority.go).
+// Package tlsconn provides the TLS connections of a node (conn.go), reloads their certificates (certreload.go), closes
+// the connections whose CA has been removed (trust.go), and generates certificates for a local cluster (authority.go).
 //
 // Package crypto/tls makes one system call for each record of 16 KiB, in both directions. A Conn puts buffers below the
 // TLS layer, so a large transfer needs about as few system calls as it does without TLS. The buffers are pooled, and an
@@ -34,6 +34,9 @@ var (
 type Conn struct {
 	*tls.Conn
 	socket socket
+
+	trust  atomic.Pointer[Trust] // set by Follow
+	closed atomic.Bool
 }
 
 // Server returns the server's side of a TLS connection over nc. The handshake runs on first use.
@@ -56,8 +59,19 @@ func (c *Conn) NetConn() net.Conn { return c.socket.Conn }
 // Silent reports whether no byte has arrived. It must not be called during a read or the handshake.
 func (c *Conn) Silent() bool { return c.socket.total == 0 }
 
+// Follow lets t track the connection until it is closed; see Trust.Track.
+func (c *Conn) Follow(t *Trust, closing func()) {
+	c.trust.Store(t)
+	t.Track(c.Conn, closing)
+	if c.closed.Load() { // Close has run concurrently.
+		t.Forget(c.Conn)
+	}
+}
+
 // Close closes the connection within closeTimeout.
 func (c *Conn) Close() error {
+	c.closed.Store(true)
+	c.trust.Load().Forget(c.Conn)
 	timer := time.AfterFunc(closeTimeout, func() { _ = c.socket.Close() })
 	defer timer.Stop()
 	return c.Conn.Close()

@@ -117,12 +117,25 @@ func Listen(l net.Listener, cfg Config) *Server {
 	if cfg.TLS != nil {
 		l = tls.NewListener(l, cfg.TLS)
 		s.http.ErrorLog = log.New(io.Discard, "", 0) // Each failed handshake would otherwise write a line.
+		s.http.ConnState = s.followTrust
 	}
 	go func() {
 		defer close(s.served)
 		_ = s.http.Serve(l) // returns ErrServerClosed after Close
 	}()
 	return s
+}
+
+// followTrust lets the port's Trust follow each HTTPS connection, and log a refused certificate.
+func (s *Server) followTrust(nc net.Conn, state http.ConnState) {
+	c, trust := nc.(*tls.Conn), s.Certificates.Trust("admin_tls")
+	switch state {
+	case http.StateActive:
+		trust.Track(c, nil)
+	case http.StateClosed:
+		trust.Forget(c)
+		_ = trust.LogRefusal(c.RemoteAddr().String(), c.Handshake()) // Handshake repeats its first result.
+	}
 }
 
 // Attach enables the routes that depend on a fully started node.

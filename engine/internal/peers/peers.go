@@ -28,6 +28,7 @@ import (
 	grpctransport "dyno/engine/transport/grpc"
 	"dyno/engine/transport/tcp"
 	"dyno/internal/problem"
+	"dyno/internal/tlsconn"
 )
 
 // Peer is the id and address of one node, as given in the configuration.
@@ -43,6 +44,8 @@ type Config struct {
 	Listen  string // the address of the peer port
 	Network Network
 	TLS     *tls.Config // nil for plain TCP
+	// Trust closes the connections whose CA has been removed. It may be nil.
+	Trust *tlsconn.Trust
 	// Plaintext allows connections without TLS although TLS is set.
 	Plaintext bool
 	GRPC      bool // Raft's messages use gRPC streams instead of TCP frames
@@ -90,7 +93,9 @@ func New(cfg Config) *Peers {
 // Dial connects to the peer port at addr. It fails unless a node of this cluster answers, which must be the node that
 // dialtarget.With has named in ctx, if there is one.
 func (p *Peers) Dial(ctx context.Context, addr string) (net.Conn, error) {
-	return p.gate.dial(ctx, dialtarget.Of(ctx), addr)
+	to := dialtarget.Of(ctx)
+	c, err := p.gate.dial(ctx, to, addr)
+	return c, p.cfg.reportTrust(to, addr, err)
 }
 
 // Start opens the peer port and starts the gossip protocol. The service argument handles RPCs from other nodes. If

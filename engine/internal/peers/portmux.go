@@ -124,13 +124,10 @@ func (m *portMux) route(ctx context.Context, c net.Conn) {
 	_ = c.SetDeadline(time.Now().Add(firstBytesTimeout))
 	p, err := peek(c)
 	if err == nil {
-		if inner := m.cfg.secure(p); inner == nil {
-			err = errors.New("the connection does not use TLS")
-		} else if inner != net.Conn(p) {
-			p, err = peek(inner)
-		}
+		p, err = m.cfg.secure(p)
 	}
 	if err == nil {
+		c = p // Closing only the socket would leave a TLS connection in Config.Trust.
 		err = m.gate.accept(ctx, p)
 	}
 	if err != nil {

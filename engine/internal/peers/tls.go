@@ -27,6 +27,7 @@ func (c *Config) connect(ctx context.Context, addr string) (net.Conn, error) {
 	}
 	secured := tlsconn.Client(nc, config)
 	if err = secured.HandshakeContext(ctx); err == nil {
+		secured.Follow(c.Trust, nil)
 		return secured, nil
 	}
 	_ = nc.Close()
@@ -41,13 +42,31 @@ func closedByPeer(err error) bool {
 }
 
 // secure returns the connection from which a peer's protocol is read. The argument holds the first bytes of an incoming
-// connection. The result is nil if the connection lacks TLS although TLS is required.
-func (c *Config) secure(first *peeked) net.Conn {
+// connection.
+func (c *Config) secure(first *peeked) (*peeked, error) {
 	switch {
 	case c.TLS != nil && first.left[0] == tlsHandshake && string(first.left) != greetingMagic:
-		return tlsconn.Server(first, c.TLS)
+		return c.acceptTLS(first)
 	case c.TLS == nil || c.Plaintext:
-		return first
+		return first, nil
 	}
-	return nil
+	return nil, errors.New("the connection does not use TLS")
+}
+
+// refusedBytesMax limits what is read and discarded from a peer whose certificate has been refused.
+const refusedBytesMax = 4 * greetingBytesMax
+
+func (c *Config) acceptTLS(nc net.Conn) (*peeked, error) {
+	secured := tlsconn.Server(nc, c.TLS)
+	p, err := peek(secured)
+	if err == nil {
+		secured.Follow(c.Trust, nil)
+		return p, nil
+	}
+	if c.Trust.LogRefusal(nc.RemoteAddr().String(), err) != nil {
+		// In TLS 1.3, the peer writes its greeting before it reads our alert. If we closed first, that write could
+		// fail, and the peer would not learn the reason. The connection's deadline limits the wait.
+		_, _ = io.CopyN(io.Discard, nc, refusedBytesMax)
+	}
+	return nil, err
 }
