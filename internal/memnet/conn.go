@@ -35,8 +35,8 @@ func (c *conn) Write(p []byte) (int, error) {
 
 // Close closes both directions. The peer can still read the bytes that were written.
 func (c *conn) Close() error {
-	err := c.in.close(&c.in.reader)
-	_ = c.out.close(&c.out.writer)
+	err := c.in.closeReader()
+	c.out.closeWriter()
 	return c.wrap("close", err)
 }
 
@@ -59,22 +59,28 @@ func (c *conn) wrap(op string, err error) error {
 	if err == nil || err == io.EOF {
 		return err
 	}
+	if errno, ok := err.(syscall.Errno); ok {
+		err = os.NewSyscallError(op, errno)
+	}
 	return &net.OpError{Op: op, Net: "tcp", Source: c.LocalAddr(), Addr: c.RemoteAddr(), Err: err}
 }
 
 // stream is one direction of a connection.
 type stream struct {
-	mu             sync.Mutex
-	changed        sync.Cond
+	mu             *sync.Mutex // all streams of a Switch share its lock
 	unread         bytes.Buffer
 	reader, writer end
-	writing        bool // a write is under way, so that other writes must wait
+	writing        bool          // a write is under way, so that other writes must wait
+	ended          bool          // the writer's close has arrived
+	broken         syscall.Errno // why the stream has failed, or 0
+	wire           *wire         // nil if bytes arrive at once
 }
 
 // end is the state of the reading or the writing side of a stream.
 type end struct {
 	closed   bool
 	deadline time.Time
+	changed  sync.Cond
 }
 
 func (e *end) err() error {
@@ -87,82 +93,143 @@ func (e *end) err() error {
 	return nil
 }
 
-func newStream() *stream {
-	s := new(stream)
-	s.changed.L = &s.mu
+func newStream(mu *sync.Mutex) *stream {
+	s := &stream{mu: mu}
+	s.reader.changed.L, s.writer.changed.L = mu, mu
 	return s
 }
 
 func (s *stream) read(p []byte) (int, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	readable := func() bool { return s.unread.Len() > 0 || s.writer.closed || len(p) == 0 }
+	readable := func() bool { return s.unread.Len() > 0 || s.ended || len(p) == 0 }
 	if err := s.await(&s.reader, readable); err != nil {
 		return 0, err
 	}
-	s.changed.Broadcast()
+	s.writer.changed.Broadcast()
 	return s.unread.Read(p)
 }
 
 func (s *stream) write(p []byte) (written int, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	defer func() {
+		// As in TCP, the reset that fails a write also ends reading. A gRPC client retries until its read fails.
+		if s.wire != nil && err == syscall.EPIPE {
+			s.wire.back.fail(syscall.ECONNRESET)
+		}
+	}()
 	if err := s.await(&s.writer, func() bool { return !s.writing }); err != nil {
 		return 0, err
 	}
 	s.writing = true
 	defer func() {
 		s.writing = false
-		s.changed.Broadcast()
+		s.writer.changed.Broadcast()
 	}()
 	for written < len(p) {
-		if err := s.await(&s.writer, func() bool { return s.unread.Len() < window || s.reader.closed }); err != nil {
+		if err := s.await(&s.writer, func() bool { return s.room() > 0 }); err != nil {
 			return written, err
 		}
-		if s.reader.closed {
-			return written, os.NewSyscallError("write", syscall.EPIPE)
+		n := min(len(p)-written, s.room())
+		if s.wire == nil {
+			s.arrive(p[written : written+n])
+		} else {
+			s.wire.send(bytes.Clone(p[written : written+n]))
 		}
-		n := min(len(p)-written, window-s.unread.Len())
-		s.unread.Write(p[written : written+n])
 		written += n
-		s.changed.Broadcast()
 	}
 	return written, nil
 }
 
-// await waits until ready returns true, e is closed, or the deadline of e has passed. The caller holds s.mu.
+// room returns how many bytes can be written without blocking.
+func (s *stream) room() int {
+	if s.wire == nil {
+		return window - s.unread.Len()
+	}
+	return s.wire.sw.window - s.unread.Len() - s.wire.bytes
+}
+
+// arrive passes bytes to the reader. The value nil stands for the end of the stream.
+func (s *stream) arrive(data []byte) {
+	s.unread.Write(data)
+	s.ended = data == nil
+	s.reader.changed.Broadcast()
+}
+
+// fail drops the stream's bytes, and makes both of its ends return the given error.
+func (s *stream) fail(errno syscall.Errno) {
+	if s.broken != 0 {
+		return
+	}
+	s.broken = errno
+	s.unread = bytes.Buffer{}
+	if s.wire != nil {
+		s.wire.drop()
+	}
+	s.reader.changed.Broadcast()
+	s.writer.changed.Broadcast()
+}
+
+// await waits until ready returns true, the stream has failed, e is closed, or the deadline of e has passed. The caller
+// holds s.mu.
 func (s *stream) await(e *end, ready func() bool) error {
 	for {
-		if err := e.err(); err != nil || ready() {
+		switch err := e.err(); {
+		case err != nil:
 			return err
+		case s.broken != 0:
+			return s.broken
+		case ready():
+			return nil
+		case e.deadline.IsZero():
+			e.changed.Wait()
+		default:
+			timer := time.AfterFunc(time.Until(e.deadline), e.wake)
+			e.changed.Wait()
+			timer.Stop()
 		}
-		if e.deadline.IsZero() {
-			s.changed.Wait()
-			continue
-		}
-		timer := time.AfterFunc(time.Until(e.deadline), s.wake)
-		s.changed.Wait()
-		timer.Stop()
 	}
 }
 
-func (s *stream) wake() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.changed.Broadcast()
+func (e *end) wake() {
+	e.changed.L.Lock()
+	defer e.changed.L.Unlock()
+	e.changed.Broadcast()
 }
 
-func (s *stream) close(e *end) error { return s.update(e, end{closed: true}) }
+func (s *stream) closeReader() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.reader.closed {
+		return net.ErrClosed
+	}
+	s.reader.closed = true
+	s.fail(syscall.EPIPE)
+	return nil
+}
 
-func (s *stream) setDeadline(e *end, t time.Time) error { return s.update(e, end{deadline: t}) }
+func (s *stream) closeWriter() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch {
+	case s.writer.closed || s.broken != 0:
+	case s.wire == nil:
+		s.arrive(nil)
+	default:
+		s.wire.send(nil)
+	}
+	s.writer.closed = true
+	s.writer.changed.Broadcast()
+}
 
-func (s *stream) update(e *end, to end) error {
+func (s *stream) setDeadline(e *end, t time.Time) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if e.closed {
 		return net.ErrClosed
 	}
-	*e = to
-	s.changed.Broadcast()
+	e.deadline = t
+	e.changed.Broadcast()
 	return nil
 }

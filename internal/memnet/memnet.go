@@ -1,8 +1,11 @@
 // Package memnet is an in-memory TCP network for tests. A goroutine that waits for this network is durably blocked in
 // the sense of testing/synctest, so that servers and clients can run on the simulated clock.
 //
-// The network opens no socket and asks no name server. Every IP address is local, and the only host name is localhost.
-// The errors are those of package net.
+// The network opens no socket and asks no name server. The errors are those of package net. A write blocks while the
+// connection's window is full.
+//
+// On a plain Network, bytes arrive at once, every IP address is local, and the only host name is localhost. A Switch
+// connects hosts through links that take time and have faults.
 package memnet
 
 import (
@@ -68,6 +71,11 @@ func (n *Network) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	if remote.Addr().IsUnspecified() {
 		remote = netip.AddrPortFrom(loopback, remote.Port())
 	}
+	return n.connect(loopback, remote, newStream(new(sync.Mutex)), newStream(new(sync.Mutex)))
+}
+
+// connect hands one end of two new streams to the listener at remote, and returns the other end.
+func (n *Network) connect(from netip.Addr, remote netip.AddrPort, up, down *stream) (net.Conn, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	l := n.listeners[remote]
@@ -75,9 +83,9 @@ func (n *Network) Dial(ctx context.Context, addr string) (net.Conn, error) {
 		l = n.listeners[netip.AddrPortFrom(netip.IPv6Unspecified(), remote.Port())]
 	}
 	if l == nil || len(l.pending) == backlog {
-		return nil, opError("dial", remote, os.NewSyscallError("connect", syscall.ECONNREFUSED))
+		return nil, refused(remote)
 	}
-	local, up, down := n.allocate(loopback), newStream(), newStream()
+	local := n.allocate(from)
 	l.pending <- &conn{local: remote, remote: local, in: up, out: down}
 	return &conn{local: local, remote: remote, in: down, out: up}, nil
 }
@@ -134,6 +142,10 @@ func opError(op string, addr netip.AddrPort, err error) error {
 	return &net.OpError{Op: op, Net: "tcp", Addr: net.TCPAddrFromAddrPort(addr), Err: err}
 }
 
+func refused(addr netip.AddrPort) error {
+	return opError("dial", addr, os.NewSyscallError("connect", syscall.ECONNREFUSED))
+}
+
 type listener struct {
 	network *Network
 	addr    netip.AddrPort
@@ -152,12 +164,15 @@ func (l *listener) Accept() (net.Conn, error) {
 // Close frees the address, and closes the connections that were not accepted.
 func (l *listener) Close() error {
 	l.network.mu.Lock()
-	defer l.network.mu.Unlock()
-	if l.network.listeners[l.addr] != l {
+	open := l.network.listeners[l.addr] == l
+	if open {
+		delete(l.network.listeners, l.addr)
+		close(l.pending)
+	}
+	l.network.mu.Unlock()
+	if !open {
 		return opError("close", l.addr, net.ErrClosed)
 	}
-	delete(l.network.listeners, l.addr)
-	close(l.pending)
 	for c := range l.pending {
 		_ = c.Close()
 	}

@@ -159,7 +159,7 @@ func (r *ageRun) play(ctx context.Context) (err error) {
 	if err != nil {
 		return fmt.Errorf("raise the cluster level: %w", err)
 	}
-	brokers := aging.Cluster{Dial: r.c.net.host(firstClient).Dial}
+	brokers := aging.Cluster{Dial: r.c.net.Host(firstClient).Dial}
 	for _, n := range r.c.founders {
 		brokers.Addrs = append(brokers.Addrs, addr(n.id, 9092))
 	}

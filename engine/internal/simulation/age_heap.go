@@ -86,7 +86,7 @@ func (c *census) bySite(stacks []callStack, counts []allocated) (objects, bytes 
 var harness = []string{
 	"dyno/engine/internal/simulation.", "dyno/internal/aging.", "dyno/internal/simdisk.", "dyno/wal/vfs.NewMem",
 	"dyno/wal/vfs.(*Mem)", "dyno/wal/vfs.(*mem", "dyno/wal/vfs.nameOp", "dyno/wal/vfs.(*limited", "dyno/wal/vfs.(*slow",
-	"dyno/wal/vfs.sortedNames", "dyno/wal/vfs.memErr",
+	"dyno/wal/vfs.sortedNames", "dyno/wal/vfs.memErr", "dyno/internal/memnet.",
 }
 
 // siteOf names the two innermost functions of dyno in a call stack, or else the innermost function of a library. It

@@ -122,7 +122,7 @@ func sumOfLeast(lists [][]int64) (sum int64) {
 func (r *ageRun) scrape(ctx context.Context) error {
 	for _, n := range r.c.founders {
 		for _, route := range []string{"/metrics", "/cluster/health"} {
-			c, err := r.c.net.host(firstClient).Dial(ctx, addr(n.id, 9292))
+			c, err := r.c.net.Host(firstClient).Dial(ctx, addr(n.id, 9292))
 			if err != nil {
 				return err
 			}

@@ -7,20 +7,32 @@ import (
 	"math/rand/v2"
 	"net"
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"dyno/internal/memnet"
 	"dyno/internal/sleep"
 )
 
 // firstClient is the lowest of the 100 IDs of client hosts.
 const firstClient = 100
 
+// host is the machine of a client.
+type host struct {
+	*memnet.Host
+	// evicted is set if the group member on this host may have been removed from its group: either the host was cut off
+	// for longer than the session timeout, or the coordinator rejected the member's ID or generation.
+	evicted atomic.Bool
+}
+
 // newHost returns a simulated network host for a client.
-func (r *run) newHost() *host { return r.c.net.host(firstClient + int(r.machines.Add(1))%100) }
+func (r *run) newHost() *host {
+	return &host{Host: r.c.net.Host(firstClient + int(r.machines.Add(1))%100)}
+}
 
 // newClient returns a Kafka client that runs on the host h and connects to the cluster.
 func (r *run) newClient(h *host, opts ...kgo.Opt) (*kgo.Client, error) {
@@ -33,7 +45,7 @@ func (r *run) clientOptions(h *host, opts ...kgo.Opt) []kgo.Opt {
 		seeds[i] = addr(i+1, 9092)
 	}
 	if r.cfg.Messages {
-		prefix := func() string { return time.Now().Format("04:05.000000 ") + strconv.Itoa(h.id) + " " }
+		prefix := func() string { return time.Now().Format("04:05.000000 ") + strconv.Itoa(h.ID()) + " " }
 		opts = append(opts, kgo.WithLogger(kgo.BasicLogger(lineWriter{r.t}, kgo.LogLevelDebug, prefix)))
 	}
 	return append([]kgo.Opt{
@@ -105,8 +117,8 @@ func (r *run) churnMembers(ctx context.Context, group string, slot int) {
 func (r *run) isolate(ctx context.Context, h *host, after, length time.Duration) time.Duration {
 	cut := func(off bool) {
 		for _, n := range r.c.nodes {
-			r.c.net.cut(h.id, n.id, off)
-			r.c.net.cut(n.id, h.id, off)
+			r.c.net.Cut(h.ID(), n.id, off)
+			r.c.net.Cut(n.id, h.ID(), off)
 		}
 	}
 	r.later(ctx, after, func() { r.facts.fault("client cut off"); h.evicted.Store(true); cut(true) })
@@ -155,7 +167,7 @@ func (r *run) runMember(ctx context.Context, h *host, group string, rng *rand.Ra
 		cl.AllowRebalance()
 	}
 	if rng.IntN(2) == 0 {
-		h.kill() // crash without leaving the group
+		h.Kill() // crash without leaving the group
 	}
 	cl.CloseAllowingRebalance()
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"net/netip"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -11,6 +12,7 @@ import (
 
 	"dyno/engine"
 	"dyno/engine/ids"
+	"dyno/internal/memnet"
 	"dyno/internal/simdisk"
 	"dyno/internal/sleep"
 	"dyno/wal/vfs"
@@ -18,7 +20,7 @@ import (
 
 // cluster is a set of simulated machines and the network that connects them.
 type cluster struct {
-	net     *network
+	net     *memnet.Switch
 	trace   *trace
 	nodes   []*node
 	created time.Time
@@ -51,7 +53,7 @@ type node struct {
 
 // process is one dyno process, from its start until it stops or loses power.
 type process struct {
-	host  *host
+	host  *memnet.Host
 	disk  *simdisk.Disk // nil unless the disk is limited
 	ready chan struct{} // closed once the run and err fields are set
 	run   *engine.Node
@@ -64,7 +66,7 @@ const (
 )
 
 func newCluster(seed uint64, nodes int, t *trace) (*cluster, error) {
-	c := &cluster{net: newNetwork(seed, t), trace: t, created: time.Now(), seed: seed, clocks: new(clocks)}
+	c := &cluster{net: memnet.NewSwitch(seed, t.sent), trace: t, created: time.Now(), seed: seed, clocks: new(clocks)}
 	for i := range nodes + 1 {
 		n := &node{c: c, id: i + 1, out: i == nodes}
 		if err := n.format(seed + uint64(i)); err != nil {
@@ -107,6 +109,9 @@ func (n *node) isOut() bool {
 
 func addr(node, port int) string { return fmt.Sprintf("127.0.0.%d:%d", node, port) }
 
+// hostOf returns the node of a result of addr.
+func hostOf(address string) int { return int(netip.MustParseAddrPort(address).Addr().As4()[3]) }
+
 // syncTime is the latency of a sync on the simulated disks.
 const syncTime = 300 * time.Microsecond
 
@@ -117,7 +122,7 @@ func (n *node) start() {
 	if n.proc != nil || n.out {
 		return
 	}
-	l := &process{host: n.c.net.host(n.id), ready: make(chan struct{})}
+	l := &process{host: n.c.net.Host(n.id), ready: make(chan struct{})}
 	n.proc = l
 	disk := n.c.meters.of(n.id).wrap(n.disk)
 	cfg := engine.Config{
@@ -166,7 +171,7 @@ func (n *node) cutPower() {
 	if n.proc == nil {
 		return
 	}
-	n.proc.host.kill()
+	n.proc.host.Kill()
 	n.c.seed++
 	n.disk = n.disk.PowerCut(n.c.seed)
 	n.reap(n.proc)
@@ -196,7 +201,7 @@ func (n *node) stop() error {
 	if l.run != nil {
 		err = l.run.Close()
 	}
-	l.host.kill()
+	l.host.Kill()
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.proc == l {

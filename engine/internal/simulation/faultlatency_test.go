@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"dyno/internal/memnet"
 	"dyno/internal/simdisk"
 )
 
@@ -28,7 +29,7 @@ var slowdowns = map[string]func(r *rig){
 			CacheBytes: quietDisk.CacheBytes})
 	},
 	"link": func(r *rig) {
-		r.c.net.setLink(lastNode, &slowLink{delay: slowFactor * ms * 3 / 10, bytesPerSecond: 3e6})
+		r.c.net.SetLink(lastNode, &memnet.SlowLink{Delay: slowFactor * ms * 3 / 10, BytesPerSecond: 3e6})
 	},
 }
 
@@ -59,7 +60,7 @@ func TestLongSlowFollowerDelaysNothing(t *testing.T) {
 				if moved := r.elections.Load() - elections; moved > 1 { // the slow node may have been the controller
 					t.Errorf("%d leaderships have moved", moved)
 				}
-				r.c.net.setLink(lastNode, nil)
+				r.c.net.SetLink(lastNode, nil)
 			})
 		})
 	}
@@ -75,7 +76,7 @@ func TestLongSlowLeaderHandsOver(t *testing.T) {
 				slowDown(r)
 				r.measureFor("before the handover", handOverWithin-10*time.Second)
 				r.expectP99("after the handover", r.measureFor("after the handover", 20*time.Second), quiet, 2)
-				r.c.net.setLink(lastNode, nil)
+				r.c.net.SetLink(lastNode, nil)
 			})
 		})
 	}
@@ -94,7 +95,7 @@ func TestLongCatchUpOverLimitedLink(t *testing.T) {
 			faultSetup(c.leaders).run(t, func(r *rig) {
 				for _, id := range c.limited { // the headers add 3 %
 					used := c.copies * faultLoad * quietDisk.BytesPerSecond * 1.03
-					r.c.net.setLink(id, &slowLink{bytesPerSecond: used / 0.75})
+					r.c.net.SetLink(id, &memnet.SlowLink{BytesPerSecond: used / 0.75})
 				}
 				quiet, stop := r.quietFigures()
 				defer stop()

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"dyno/engine/ids"
+	"dyno/internal/memnet"
 	"dyno/internal/sleep"
 )
 
@@ -47,18 +48,18 @@ func (r *run) injectFaults(ctx context.Context) {
 		case 6:
 			r.facts.fault("node cut off") // unlike a cut link, no other node can bridge this fault
 			r.c.isolate(n.id)
-			r.later(ctx, long, r.c.net.heal)
+			r.later(ctx, long, r.c.net.Heal)
 		case 7:
 			r.facts.fault("link cut")
-			r.c.net.cut(n.id, other.id, true)
+			r.c.net.Cut(n.id, other.id, true)
 			if rng.IntN(2) == 0 {
-				r.c.net.cut(other.id, n.id, true)
+				r.c.net.Cut(other.id, n.id, true)
 			}
-			r.later(ctx, long, r.c.net.heal)
+			r.later(ctx, long, r.c.net.Heal)
 		case 8:
 			r.facts.fault("slow network")
-			r.c.net.setDelay(time.Duration(1+rng.IntN(80)) * time.Millisecond)
-			r.later(ctx, long, func() { r.c.net.setDelay(defaultDelay) })
+			r.c.net.SetDelay(time.Duration(1+rng.IntN(80)) * time.Millisecond)
+			r.later(ctx, long, func() { r.c.net.SetDelay(memnet.DefaultDelay) })
 		case 9:
 			r.facts.fault("clock jump")
 			n.setSkew(time.Duration(rng.Int64N(int64(2*time.Hour))) - time.Hour)
@@ -71,8 +72,8 @@ func (r *run) injectFaults(ctx context.Context) {
 func (c *cluster) isolate(host int, kept ...int) {
 	for _, n := range c.founders {
 		if n.id != host && !slices.Contains(kept, n.id) {
-			c.net.cut(host, n.id, true)
-			c.net.cut(n.id, host, true)
+			c.net.Cut(host, n.id, true)
+			c.net.Cut(n.id, host, true)
 		}
 	}
 }
@@ -100,8 +101,8 @@ func (r *run) fillDisks(ctx context.Context) {
 
 // clearFaults heals the network, resets the clocks and starts all cluster members that are stopped.
 func (r *run) clearFaults() {
-	r.c.net.heal()
-	r.c.net.setDelay(defaultDelay)
+	r.c.net.Heal()
+	r.c.net.SetDelay(memnet.DefaultDelay)
 	for _, n := range r.c.nodes {
 		n.setSkew(0)
 		n.start()

@@ -18,6 +18,7 @@ import (
 
 	"dyno/engine"
 	"dyno/engine/ids"
+	"dyno/internal/memnet"
 	"dyno/internal/sleep"
 )
 
@@ -111,7 +112,7 @@ func TestLeaderCountsByItself(t *testing.T) {
 		sleep.For(r.timeout(), 10*time.Second) // each node leads its preferred partitions and has published that
 		p := r.layout(t, 1).Partitions[0]
 		leader, follower, near := int(p.Leader), int(p.Replicas[1]), r.newHost()
-		r.c.isolate(near.id, leader) // the client gets metadata only from the leader
+		r.c.isolate(near.ID(), leader) // the client gets metadata only from the leader
 		write := func(value string, acks kgo.Acks) (int64, error) {
 			cl, err := r.newClient(near, kgo.SeedBrokers(addr(leader, 9092)), kgo.RequiredAcks(acks),
 				kgo.DisableIdempotentWrite(), kgo.RecordRetries(0))
@@ -226,13 +227,13 @@ func TestPlanOfAFormerController(t *testing.T) {
 		}()
 		sleep.For(r.timeout(), time.Second)
 		r.c.isolate(first)
-		r.c.net.cut(slow, other, false)
-		r.c.net.cut(other, slow, false)
+		r.c.net.Cut(slow, other, false)
+		r.c.net.Cut(other, slow, false)
 		sleep.For(r.timeout(), 2*time.Second)
 		if now := r.controller(t, slow); now == first {
 			t.Fatalf("node %d is still the controller", first)
 		}
-		r.c.net.heal()
+		r.c.net.Heal()
 		if err := <-planned; err == nil || !strings.Contains(err.Error(), engine.ErrRebalance.Error()) {
 			t.Errorf("the plan of a former controller: %v, want ErrRebalance", err)
 		}
@@ -275,14 +276,14 @@ func TestReady(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		r.c.net.setLink(last.id, &slowLink{bytesPerSecond: 300e3})
+		r.c.net.SetLink(last.id, &memnet.SlowLink{BytesPerSecond: 300e3})
 		if err := r.c.serve(r.timeout(), []*node{last}); err != nil {
 			t.Fatal(err)
 		}
 		if err := ready(last.id); err == nil || !strings.Contains(err.Error(), engine.CatchingUp) {
 			t.Errorf("/readyz of a node that lacks 5 MB: %v, want catching up", err)
 		}
-		r.c.net.setLink(last.id, nil)
+		r.c.net.SetLink(last.id, nil)
 		if err := eventually(r.timeout(), func() error { return ready(last.id) }); err != nil {
 			t.Error(err)
 		}

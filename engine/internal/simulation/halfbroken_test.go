@@ -20,6 +20,7 @@ import (
 	"dyno/engine"
 	"dyno/engine/ids"
 	"dyno/engine/internal/diagnosis"
+	"dyno/internal/memnet"
 )
 
 // inOneSite runs f with three nodes in the racks of rackOf. The topics of the probes exist.
@@ -32,7 +33,7 @@ func inOneSite(t *testing.T, f func(t *testing.T, p *progressRun, cl *kgo.Client
 		defer c.close()
 		p.c, c.configs = c, map[string]string{"replica.lag.time.max.ms": "5000"}
 		c.configure = func(cfg *engine.Config) {
-			node, _ := hostOf(cfg.RaftAddr)
+			node := hostOf(cfg.RaftAddr)
 			cfg.Rack, cfg.Scrub, cfg.Listener = rackOf(node), engine.ScrubConfig{}, p
 		}
 		must(t, c.serve(p.timeout(), c.founders))
@@ -61,8 +62,8 @@ func TestBrokenLinkIsBridged(t *testing.T) {
 		inOneSite(t, func(t *testing.T, p *progressRun, _ *kgo.Client) {
 			controller, began := p.controller(t, 1), time.Now()
 			other := controller%3 + 1
-			p.c.net.cut(other, controller, true)
-			p.c.net.cut(controller, other, directions == 2)
+			p.c.net.Cut(other, controller, true)
+			p.c.net.Cut(controller, other, directions == 2)
 			time.Sleep(20 * time.Second)
 			for _, node := range p.faults.all() {
 				ctx, cancel := context.WithTimeout(t.Context(), serveWithin)
@@ -107,7 +108,7 @@ func TestSlowFollowerLeavesTheInSyncSet(t *testing.T) {
 		if got := fetchFrom(t, cl, 1, 3, 0).PreferredReadReplica; got != 3 {
 			t.Fatalf("without a fault, the leader sends the consumer to node %d", got)
 		}
-		p.c.net.setLink(3, &slowLink{bytesPerSecond: 300e3})
+		p.c.net.SetLink(3, &memnet.SlowLink{BytesPerSecond: 300e3})
 		for range 20 * 30 {
 			must(t, produce(p.timeout(), cl, probeTopic(0), strings.Repeat("x", 50e3)))
 			time.Sleep(time.Second / 30)
@@ -157,7 +158,7 @@ func TestCutOffNodeSendsClientsAway(t *testing.T) {
 		if p.ready(3) == nil || p.ready(1) != nil || err != nil || !h.Stale {
 			t.Errorf("node 3: %v; node 1: %v; the status is stale: %t (%v)", p.ready(3), p.ready(1), h.Stale, err)
 		}
-		p.c.net.heal()
+		p.c.net.Heal()
 		must(t, eventually(p.timeout(), func() error { return p.ready(3) }))
 	})
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"dyno/internal/memnet"
 	"dyno/internal/simdisk"
 	"dyno/internal/sleep"
 )
@@ -164,10 +165,10 @@ var quietDisk = simdisk.Limits{BytesPerSecond: 200e6, OpTime: syncTime, CacheByt
 // set starts or ends the faults.
 func (f *lasting) set(c *cluster, on bool) {
 	for _, link := range f.Cuts {
-		c.net.cut(link[0], link[1], on)
+		c.net.Cut(link[0], link[1], on)
 	}
 	if f.Paused != 0 {
-		c.net.pause(f.Paused, on)
+		c.net.Pause(f.Paused, on)
 	}
 	if f.Full != 0 {
 		disk, room := c.nodes[f.Full-1].currentDisk(), int64(diskBytes)
@@ -184,18 +185,18 @@ func (f *lasting) set(c *cluster, on bool) {
 		c.nodes[n-1].limitedDisk().SetLimits(limits)
 	}
 	for _, n := range f.SlowLink {
-		var link *slowLink
-		if on { // the mean latency of a healthy link is 0.6 times defaultDelay
-			link = &slowLink{delay: (slowFactor - 1) * defaultDelay * 6 / 10, bytesPerSecond: 125e6 / slowFactor}
+		var link *memnet.SlowLink
+		if on { // the mean latency of a healthy link is 0.6 times memnet.DefaultDelay
+			link = &memnet.SlowLink{Delay: (slowFactor - 1) * memnet.DefaultDelay * 6 / 10, BytesPerSecond: 125e6 / slowFactor}
 		}
-		c.net.setLink(n, link)
+		c.net.SetLink(n, link)
 	}
 	if from, to := f.Stale[0], f.Stale[1]; from != 0 {
 		reached := to
 		if on {
 			reached = f.all()[slices.IndexFunc(f.all(), func(n int) bool { return n != from && n != to })]
 		}
-		c.net.misdirect(from, to, reached)
+		c.net.Misdirect(from, to, reached)
 	}
 }
 
@@ -205,13 +206,13 @@ func (f *lasting) hold(ctx context.Context, c *cluster, rng *rand.Rand) {
 	f.set(c, true)
 	if a, b := f.Swapped[0], f.Swapped[1]; a != 0 {
 		for _, n := range f.all() {
-			c.net.misdirect(n, a, b)
-			c.net.misdirect(n, b, a)
+			c.net.Misdirect(n, a, b)
+			c.net.Misdirect(n, b, a)
 		}
 		sleep.For(ctx, swapTime)
 		for _, n := range f.all() {
-			c.net.misdirect(n, a, a)
-			c.net.misdirect(n, b, b)
+			c.net.Misdirect(n, a, a)
+			c.net.Misdirect(n, b, b)
 		}
 	}
 	for on := false; f.Intermittent && sleep.For(ctx, between(rng, time.Second, 4*time.Second)); on = !on {

@@ -88,7 +88,7 @@ func (s setup) run(t *testing.T, f func(r *rig)) {
 		r.must(err)
 		defer c.close()
 		r.c, c.diskLimits = c, &s.disk
-		c.net.setDelay(ms / 2)
+		c.net.SetDelay(ms / 2)
 		c.configure = func(cfg *engine.Config) {
 			cfg.WAL, cfg.Disk, cfg.Scrub, cfg.Rack, cfg.Listener = s.wal, s.stated, engine.ScrubConfig{}, "", r
 			cfg.Limits = engine.Limits{RetentionEvery: time.Second, MemoryBytes: s.memoryBytes,

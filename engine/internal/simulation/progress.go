@@ -90,7 +90,7 @@ func (r *run) checkProgress(faults lasting) (err error) {
 	r.c.diskLimits = &quietDisk
 	r.c.configs = map[string]string{"offsets.topic.num.partitions": fmt.Sprint(offsetsParts)}
 	r.c.configure = func(cfg *engine.Config) {
-		node, _ := hostOf(cfg.RaftAddr)
+		node := hostOf(cfg.RaftAddr)
 		cfg.Rack, cfg.Listener, cfg.Scrub = rackOf(node), p, engine.ScrubConfig{}
 		if faults.Full == 0 { // with large segments, no background work affects the latencies
 			cfg.WAL = engine.WALConfig{SegmentBytes: 8 << 20, BudgetBytes: 32 << 20, SpareSegments: 1}

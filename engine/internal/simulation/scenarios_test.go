@@ -81,7 +81,7 @@ func (s scene) restart(nodes ...*node) {
 	for _, n := range nodes {
 		n.cutPower()
 	}
-	s.c.net.heal()
+	s.c.net.Heal()
 	s.must(s.settle(s.timeout()))
 }
 
@@ -110,7 +110,7 @@ func (s scene) replaceLeader() {
 // rejoinOldLeader lets the old leader catch up, and then makes it read its log from the disk.
 func (s scene) rejoinOldLeader() {
 	old := s.cutOffLeader()
-	s.c.net.heal()
+	s.c.net.Heal()
 	s.wait(time.Second)
 	s.must(old.stop())
 	s.produceRecords(2) // the leader then sends an append first, which shows the conflict
@@ -274,7 +274,7 @@ func (s scene) interruptMarkers() {
 		if leader == coordinator {
 			leader = s.leader(ledgerParts[1])
 		}
-		s.c.net.cut(coordinator.id, leader.id, true)
+		s.c.net.Cut(coordinator.id, leader.id, true)
 		s.must(p.commitTransaction(ctx))
 		s.restart(coordinator)
 		return s.verifyViews(ctx, ledgerParts)

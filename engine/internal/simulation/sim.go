@@ -121,7 +121,7 @@ func (r *run) play() error {
 	started := max(3, nodes-rng.IntN(2)) // a fourth node may start later; until then the cluster level cannot be raised
 	err := r.withCluster(nodes, started, brokerConfigs(r.newRand(10)), func() error {
 		r.runWorkload()
-		r.c.net.heal()
+		r.c.net.Heal()
 		if err := r.verify(); err != nil {
 			return err
 		}

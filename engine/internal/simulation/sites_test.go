@@ -19,7 +19,7 @@ import (
 func TestSites(t *testing.T) {
 	inCluster(t, 3, func(t *testing.T, r *run, _ *kgo.Client) {
 		c, near := r.c, r.newHost()
-		c.net.setDelay(30 * time.Millisecond)
+		c.net.SetDelay(30 * time.Millisecond)
 		cl, err := r.newClient(near)
 		if err != nil {
 			t.Fatal(err)
@@ -33,9 +33,9 @@ func TestSites(t *testing.T) {
 		}
 		sleep.For(r.timeout(), time.Second) // let all replicas learn which records are visible
 		small := 2                          // nodes 1 and 3 are the other site
-		for _, other := range []int{1, 3, near.id} {
-			c.net.cut(small, other, true)
-			c.net.cut(other, small, true)
+		for _, other := range []int{1, 3, near.ID()} {
+			c.net.Cut(small, other, true)
+			c.net.Cut(other, small, true)
 		}
 		if err := produce(r.timeout(), cl, "one", "cut off"); err != nil {
 			t.Errorf("produce on the larger site: %v", err)
@@ -61,7 +61,7 @@ func TestSites(t *testing.T) {
 		if err := produce(r.timeout(), refused, "both", "refused"); !errors.Is(err, kerr.NotEnoughReplicas) {
 			t.Errorf("acks=1 with one site cut off: %v, want NOT_ENOUGH_REPLICAS", err)
 		}
-		c.net.heal()
+		c.net.Heal()
 		if err := <-waits; err != nil {
 			t.Errorf("the pending produce failed after the network healed: %v", err)
 		}
@@ -74,7 +74,7 @@ func TestSites(t *testing.T) {
 // A transaction that needs both sites commits, although other nodes coordinate its consumer groups.
 func TestTransactionOnTwoSites(t *testing.T) {
 	inCluster(t, 3, func(t *testing.T, r *run, cl *kgo.Client) {
-		r.c.net.setDelay(30 * time.Millisecond)
+		r.c.net.SetDelay(30 * time.Millisecond)
 		r.create(t, cl, "both", "2")
 		groups := []string{"a", "b", "c", "d", "e", "f"}
 		kadm.NewClient(cl).FindGroupCoordinators(r.timeout(), groups...) // creates the internal topic

@@ -36,11 +36,11 @@ func TestTimeouts(t *testing.T) {
 				}
 				before := r.controller(t, 1)
 				for _, n := range c.founders {
-					c.net.cut(before, n.id, true)
-					c.net.cut(n.id, before, true)
+					c.net.Cut(before, n.id, true)
+					c.net.Cut(n.id, before, true)
 				}
 				sleep.For(r.timeout(), time.Second)
-				c.net.heal()
+				c.net.Heal()
 				sleep.For(r.timeout(), time.Second)
 				if after := r.controller(t, 1); (after == before) != kept {
 					t.Errorf("node %d led before, and node %d after", before, after)

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
 
+	"dyno/internal/memnet"
 	"dyno/internal/sleep"
 )
 
@@ -40,7 +41,7 @@ type producer struct {
 func (r *run) newProducer(ctx context.Context, id string, rng *rand.Rand) (*producer, []kgo.Opt) {
 	p := &producer{run: r, host: r.newHost(), rng: r.newRand(rng.Int()), id: id, old: rng.IntN(2) == 0}
 	if rng.IntN(8) == 0 {
-		r.isolate(ctx, p.host, between(rng, 0, 3*time.Second), between(rng, 0, retransmitTimeout))
+		r.isolate(ctx, p.host, between(rng, 0, 3*time.Second), between(rng, 0, memnet.RetransmitTimeout))
 	}
 	opts := []kgo.Opt{kgo.TransactionalID(id), kgo.TransactionTimeout(transactionTimeout), kgo.WithHooks(p),
 		anyCodec(rng)}
@@ -158,7 +159,7 @@ func (r *run) transact(ctx context.Context, slot int) {
 			continue
 		default:
 			r.facts.fault("abandoned transaction")
-			p.host.kill()
+			p.host.Kill()
 			number++ // no successor aborts the transaction
 		}
 		p.cl.Close()
@@ -261,7 +262,7 @@ func (r *run) churnCopiers(ctx context.Context, slot int) {
 		cancel()
 		r.t.note("producer %s: %v", p.id, err)
 		if rng.IntN(4) == 0 {
-			p.host.kill() // crash without leaving the group
+			p.host.Kill() // crash without leaving the group
 		}
 		s.Close()
 	}
