@@ -12,7 +12,6 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
-	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -247,24 +246,14 @@ func cmdConsume(ts *testscript.TestScript, _ bool, args []string) {
 	}
 }
 
-// portTries counts the candidates that freePorts has tried. Scripts run in parallel, so no candidate may be used twice.
-var portTries atomic.Int32
-
-// freePorts returns a free Kafka port whose Raft and admin ports, as `dyno up` assigns them, are free too. The search
-// starts at a position that depends on the process ID, so that two test runs rarely collide.
+// freePorts reserves a Kafka port, with the Raft and admin ports that `dyno up` assigns to it, until the test ends.
 func freePorts(t *testing.T) int {
-	const first, blocks, each = 11_000, 30, 100 // a block is 3*each ports; the lab begins at 21,000
-	for {
-		try := int(portTries.Add(1))
-		if try > blocks*each {
-			t.Fatal("no free ports")
-		}
-		n := os.Getpid() + try
-		port := first + n%blocks*3*each + n/blocks%each
-		if proc.PortsFree(port, 1) {
-			return port
-		}
+	port, release, err := proc.ReservePorts(11_000, 1) // the lab begins at 21,000
+	if err != nil {
+		t.Fatal(err)
 	}
+	t.Cleanup(release)
+	return port
 }
 
 // refusing binds a port without listening on it. Connections to the port are refused, and no other process can take it.
