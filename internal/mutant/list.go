@@ -20,6 +20,9 @@ const (
 	iosched     part = "iosched"
 	health      part = "health"
 	leadership  part = "leadership"
+	membership  part = "membership"
+	peers       part = "peers"
+	diagnosis   part = "diagnosis"
 	datadir     part = "datadir"
 )
 
@@ -153,11 +156,22 @@ var (
 	NoDamping        = health.bug("no-damping")        // a node that was unreachable is trusted at once
 	AbsoluteSlowness = health.bug("absolute-slowness") // node 1 does not compare its disk with the other disks
 	NeverRecovers    = health.bug("never-recovers")    // a slow node stays slow
+	BlindReturn      = health.bug("blind-return")      // leaderships return to a node that loses large messages
 )
 
 // Bugs in package leadership.
 var (
-	NoHandOver = leadership.bug("no-hand-over") // a slow node keeps its leaderships
+	NoHandOver  = leadership.bug("no-hand-over") // a slow node keeps its leaderships
+	KeepStalled = leadership.bug("keep-stalled") // a leader that cannot commit keeps leading
+)
+
+// Bugs in how a node meets other nodes, and in what it says of them.
+var (
+	TrustNodeID   = membership.bug("trust-node-id") // a new directory may take the id of any node that stops
+	SilentWait    = peers.bug("silent-wait")        // a waiting node does not say why it reaches no other node
+	SilentRefusal = peers.bug("silent-refusal")     // a node does not log why it refuses a connection
+	InlineLookup  = peers.bug("inline-lookup")      // a name lookup ends with its attempt to connect
+	HideNotReady  = diagnosis.bug("hide-not-ready") // the status ignores /readyz
 )
 
 // Bugs in package repair.

@@ -35,7 +35,7 @@ var (
 		Action: "The nodes cannot open new connections to each other. Add the missing CA to peer_tls.ca, or replace " +
 			"the certificate. Do not restart a node before that."})
 	PeerFailing = define(Kind{Name: "peer_failing", Title: "Connection between nodes failing",
-		Action: "Check the firewall, the routes and the peer addresses of the nodes. Do not stop another node."})
+		Action: "Check the firewall, the routes, the MTU and the peer addresses. Do not stop another node."})
 	MetadataOld = define(Kind{Name: "metadata_old", Title: "Metadata out of date",
 		Action: "The node is not ready, and sends clients to other nodes. Check its network and its disk."})
 	NodeSlow = define(Kind{Name: "node_slow", Title: "Node slow",

@@ -77,6 +77,8 @@ func (c *collector) collectView(ch chan<- prometheus.Metric) {
 		c.View.Paced.Load())
 	count(ch, "dyno_handovers_total", "Leadership transfers that this node requested because it was slow or cut off.",
 		c.Leadership.HandOver.Transfers.Load())
+	count(ch, "dyno_withdrawals_total", "Times that this node gave up its leaderships because it could not commit.",
+		c.Leadership.Stalls.Withdrawals.Load())
 	for _, s := range c.View.All() {
 		if s.Node != c.Dir.Node {
 			gauge(ch, "dyno_peer_relay_node", "The node that relays the traffic to a peer, or 0 if the link works.",

@@ -76,7 +76,10 @@ func (b *Backend) LeftBehind(part kafka.Partition) (leader ids.NodeID, behind bo
 	if leader == 0 && epoch == p.Term.Epoch() {
 		leader = p.Leader
 	}
-	return leader, self.Outdated || self.DiskFull || len(p.ISR) > 0 && !slices.Contains(p.ISR, self.Node)
+	source := b.Health.Of(leader)
+	starved := source.Reached && !source.ExchangesRecords()
+	outOfSync := len(p.ISR) > 0 && !slices.Contains(p.ISR, self.Node)
+	return leader, self.Outdated || self.DiskFull || starved || outOfSync
 }
 
 // splitAddr splits a broker address into host and port. The address was validated when the broker registered.

@@ -2,13 +2,15 @@
 // Fencing, the in-sync sets, the choice of leaders, redirects of consumers, shutdown, readiness and the status all ask
 // this view.
 //
-//	view.go     the published state of each node, and the rules that the other packages ask
-//	report.go   what a node says of itself, and its encoding
-//	links.go    which links work, and which node bridges a broken link
-//	router.go   wraps the transport: attaches the reports, measures the links, and relays messages
-//	pacer.go    sends the backlog of a follower with the bandwidth that is spare
-//	slow.go     decides whether this node's disk or link is much slower than those of the other nodes
-//	damper.go   delays the trust in something that has failed, so that nothing flaps
+//	view.go        the published state of each node, and the rules that the other packages ask
+//	report.go      what a node says of itself, and its encoding
+//	links.go       which links work, and which node bridges a broken link
+//	router.go      wraps the transport: attaches the reports, measures the links, and relays messages
+//	pacer.go       sends the backlog of a follower with the bandwidth that is spare
+//	slow.go        decides whether this node's disk or link is much slower than those of the other nodes
+//	withdrawal.go  gives up the leaderships of a node that cannot commit
+//	largepings.go  finds the links that pass heartbeats, but lose records
+//	damper.go      delays the trust in something that has failed, so that nothing flaps
 //
 // A report travels in the heartbeat that package multiraft sends to each node every 200 ms, so an idle node sends no
 // further message. An older dyno ignores reports and sends none. It is then known only to be reachable or not.

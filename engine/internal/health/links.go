@@ -44,6 +44,9 @@ type neighbor struct {
 	reachedAt   time.Time // when the node last became reachable
 	links       int       // the length of the route to the node
 	meter       linkMeter
+
+	heartbeatsPass bool // over the direct link, in both directions
+	largePings     largePings
 }
 
 func (n *neighbor) reports() bool { return n.report.run != 0 }
@@ -52,13 +55,14 @@ func (n *neighbor) reports() bool { return n.report.run != 0 }
 func (n *neighbor) accept(r *report) {
 	if r.run != n.report.run { // a restart says nothing about the link
 		n.link, n.reach, n.meter.stamp = damper{}, damper{}, 0
+		n.largePings = largePings{echoAt: time.Now()}
 	} else if r.sent < n.report.sent {
 		return
 	}
 	n.report = *r
 }
 
-// linked reports whether the direct link works in both directions.
+// linked reports whether heartbeats pass the direct link in both directions.
 func (v *View) linked(n *neighbor, now time.Time) bool {
 	return now.Sub(n.heardDirect) < v.timeout && (!n.reports() || n.report.has(hearsYou))
 }
@@ -66,7 +70,9 @@ func (v *View) linked(n *neighbor, now time.Time) bool {
 // updateLinks decides how each node is reached. The argument is the time since the previous call.
 func (v *View) updateLinks(now time.Time, elapsed time.Duration) {
 	for _, n := range v.list() {
-		n.link.observe(v.linked(n, now), now, linkHolds)
+		n.heartbeatsPass = v.linked(n, now)
+		n.largePings.update(n.heartbeatsPass, now)
+		n.link.observe(n.heartbeatsPass && !n.losesLarge(), now, linkHolds)
 	}
 	for _, n := range v.list() {
 		via := ids.NodeID(n.via.Load())
@@ -76,7 +82,7 @@ func (v *View) updateLinks(now time.Time, elapsed time.Duration) {
 			via, n.links = v.chooseBridge(n.id, via)
 		}
 		n.via.Store(int32(via))
-		reached := n.link.works || via != 0 && now.Sub(n.heard) < v.timeout && n.report.has(hearsYouAtAll)
+		reached := n.heartbeatsPass || via != 0 && now.Sub(n.heard) < v.timeout && n.report.has(hearsYouAtAll)
 		if reached && !n.reach.works {
 			n.reachedAt = now
 		}
@@ -113,12 +119,29 @@ func (v *View) chooseBridge(to, current ids.NodeID) (bridge ids.NodeID, links in
 	return bridge, links
 }
 
+// Connected reports whether one other node reaches another without the help of this node. A node with an older dyno,
+// which does not tell, is assumed to.
+func (v *View) Connected(from, to ids.NodeID) bool {
+	a, b := v.find(from), v.find(to)
+	if a == nil || b == nil {
+		return false
+	}
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if a == b || !a.reports() || !b.reports() {
+		return true
+	}
+	return slices.ContainsFunc(a.report.routes, func(r route) bool { return r.to == to })
+}
+
 // routesFor returns the routes that this node offers to a neighbor. It leaves out a node that has only just become
 // reachable, because the neighbor's own link to that node is probably about to work.
 func (v *View) routesFor(neighbor ids.NodeID, now time.Time) (routes []route) {
 	for _, n := range v.list() {
-		if n.id != neighbor && ids.NodeID(n.via.Load()) != neighbor && n.reports() && n.reach.works &&
-			now.Sub(n.reachedAt) >= v.timeout {
+		via := ids.NodeID(n.via.Load())
+		carriesRecords := n.reach.works && (via != 0 || n.link.works)
+		settled := n.reports() && now.Sub(n.reachedAt) >= v.timeout
+		if n.id != neighbor && via != neighbor && carriesRecords && settled {
 			routes = append(routes, route{n.id, n.links})
 		}
 	}

@@ -47,6 +47,8 @@ const (
 	producersFit
 	producersFull
 	limitsReplicas
+	withdrawn      // always together with slow, which an older dyno knows
+	largeLostToYou // the receiver answers no large pings of the sender
 )
 
 func (f flags) has(flag flags) bool { return f&flag != 0 }

@@ -45,6 +45,7 @@ func (r *router) Send(to ids.NodeID, lane transport.Lane, batch []transport.Enve
 		return
 	}
 	switch n := r.v.find(to); {
+	case r.v.silent():
 	case n == nil:
 		r.Transport.Send(to, lane, batch)
 	case lane == transport.Bulk:
@@ -57,6 +58,9 @@ func (r *router) Send(to ids.NodeID, lane transport.Lane, batch []transport.Enve
 // forward sends messages over the current route, and returns the size of their data.
 func (r *router) forward(n *neighbor, lane transport.Lane, batch []transport.Envelope) int64 {
 	bytes := dataBytes(batch)
+	if r.v.silent() {
+		return bytes
+	}
 	if via := ids.NodeID(n.via.Load()); via != 0 {
 		r.sendThrough(via, n.id, lane, batch)
 	} else {
@@ -68,6 +72,10 @@ func (r *router) forward(n *neighbor, lane transport.Lane, batch []transport.Env
 
 func (r *router) sendHeartbeat(to ids.NodeID, batch []transport.Envelope) {
 	r.v.Refresh()
+	if r.v.silent() {
+		return
+	}
+	r.pingIfInDoubt(to)
 	report, via := r.v.reportFor(to)
 	batch[0].Message.Context = report.encode()
 	r.Transport.Send(to, transport.Control, batch)
@@ -197,6 +205,8 @@ func (h *receiver) onNodeMessage(from ids.NodeID, data []byte, direct bool) {
 			v.refresh()
 		}
 		v.Refresh()
+	} else if sent == largePingTime {
+		v.onLargePong(from)
 	} else if n, roundTrip := v.find(from), time.Since(v.started)-sent; n != nil && roundTrip > 0 {
 		n.pacer.onPong(roundTrip, time.Duration(n.roundTrip.Load()), direct && n.via.Load() == 0)
 	}
@@ -211,6 +221,7 @@ func (v *View) reportFor(to ids.NodeID) (report, ids.NodeID) {
 	r.flags |= flagIf(now.Sub(n.heardDirect) < v.timeout, hearsYou)
 	r.flags |= flagIf(now.Sub(n.heard) < v.timeout, hearsYouAtAll)
 	r.flags |= flagIf(!n.reports() || !n.meter.busy && n.sent.Load() == 0, timed)
+	r.flags |= flagIf(n.largePings.lost, largeLostToYou)
 	if n.meter.stamp != 0 {
 		r.echo, r.held = n.meter.stamp, now.Sub(n.meter.stampedAt)
 	}
@@ -242,7 +253,7 @@ func (v *View) onHeartbeat(from ids.NodeID, data []byte, direct bool) (urgent bo
 		n.meter.stamp, n.meter.stampedAt = r.sent, now
 	}
 	if roundTrip := now.Sub(v.started) - r.echo - r.held; r.echo != 0 && r.echo != n.meter.echoed && roundTrip > 0 {
-		n.meter.echoed = r.echo
+		n.meter.echoed, n.largePings.echoAt = r.echo, now
 		n.meter.record(roundTrip)
 	}
 	return urgent

@@ -201,6 +201,8 @@ func (v *View) Slowness() error {
 		return fmt.Errorf(format, c.own.Round(10*time.Microsecond), c.reference.Round(10*time.Microsecond))
 	}
 	switch {
+	case v.withdrawal.cause != nil:
+		return v.withdrawal.cause
 	case v.diskJudge.slow:
 		return describe("a write to its disk took %v, and %v on the other nodes", v.diskJudge.evidence)
 	case v.linkJudge.slow:

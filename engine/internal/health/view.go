@@ -74,15 +74,17 @@ type State struct {
 	Fenced, Draining bool
 
 	// This node's observations supply these fields.
-	Reached bool       // messages pass in both directions
-	Via     ids.NodeID // the node that relays the messages, or 0
-	Steady  bool       // the node is reached, and has not been unreachable lately
-	Silent  bool       // the node has been unreachable for DownAfter
-	Reports bool       // the node's version of dyno sends the fields below
+	Reached    bool       // messages pass in both directions
+	Via        ids.NodeID // the node that relays the messages, or 0
+	LosesLarge bool       // the direct link passes only small messages
+	Steady     bool       // the node is reached, and has not been unreachable lately
+	Silent     bool       // the node has been unreachable for DownAfter
+	Reports    bool       // the node's version of dyno sends the fields below
 
 	// The node's last report supplies these fields.
 	Stopping, DiskFull bool
-	Slow               bool   // the node's disk or link is much slower than those of the other nodes
+	Slow               bool   // the node's disk or link is much slower than those of the other nodes, or Withdrawn
+	Withdrawn          bool   // the node has given up its leaderships because it could not commit
 	Outdated           bool   // the node's metadata may be out of date
 	CatchingUp         bool   // the node receives entries that were committed long ago
 	Producers          Budget // the node's memory for idempotent and transactional producers
@@ -102,6 +104,9 @@ const (
 // Down reports whether the node must be left out of in-sync sets and majorities.
 func (s State) Down() bool { return s.Fenced || s.Silent }
 
+// ExchangesRecords reports whether records pass between the node and this node, directly or over a bridge.
+func (s State) ExchangesRecords() bool { return s.Reached && (!s.LosesLarge || s.Via != 0) }
+
 // MayLead reports whether the node may receive a leadership that has to move.
 func (s State) MayLead() bool { return !s.Down() && !s.Draining && !s.DiskFull }
 
@@ -110,14 +115,20 @@ func (s State) Unfit() bool { return s.Slow || s.Outdated }
 
 // Fit reports whether the node may receive a leadership that could also stay where it is.
 func (s State) Fit() bool {
-	return s.MayLead() && (s.Steady || mutant.NoDamping.On()) && !s.Unfit() && !s.CatchingUp
+	linked := s.Steady && (s.ExchangesRecords() || mutant.BlindReturn.On()) || mutant.NoDamping.On()
+	return s.MayLead() && linked && !s.Unfit() && !s.CatchingUp
 }
 
 // ServesConsumers reports whether a leader may send consumers to an in-sync replica on the node.
-func (s State) ServesConsumers() bool { return s.MayLead() && s.Reached && !s.Outdated }
+func (s State) ServesConsumers() bool { return s.MayLead() && s.ExchangesRecords() && !s.Outdated }
 
 // Dependable reports whether an in-sync replica on the node would commit new records at once.
-func (s State) Dependable() bool { return !s.Down() && s.Reached && !s.DiskFull && !s.CatchingUp }
+func (s State) Dependable() bool {
+	return !s.Down() && s.ExchangesRecords() && !s.DiskFull && !s.CatchingUp
+}
+
+// CanCommit reports whether the node could help to commit records in place of a leader that cannot.
+func (s State) CanCommit() bool { return s.Reached && !s.DiskFull && !s.Withdrawn }
 
 // View is a node's view of the health of all nodes, including itself. It is safe for concurrent use.
 type View struct {
@@ -149,6 +160,7 @@ type View struct {
 	clients              Traffic    // as of measuredAt
 	measuredAt           time.Time
 	diskJudge, linkJudge judge
+	withdrawal           withdrawal
 	scratch              []State
 }
 
@@ -166,6 +178,9 @@ func New(cfg Config) *View {
 // SetLocal sets the function that describes this node. The function must not block. Until it is set, the node is not
 // outdated, and does not measure its speed.
 func (v *View) SetLocal(f func() Local) { v.local.Store(&f) }
+
+// Timeout returns how long a node counts as reached after its last heartbeat.
+func (v *View) Timeout() time.Duration { return v.timeout }
 
 // Of returns the health of a node. It takes no lock.
 func (v *View) Of(node ids.NodeID) State {
@@ -270,7 +285,7 @@ func (v *View) update(local *Local) (changed bool) {
 	for _, n := range v.list() {
 		s := stateOf(n.id, &n.report)
 		s.Reached, s.Steady, s.Silent = n.reach.works, n.reach.trusted(now), n.silent >= DownAfter
-		s.Via = ids.NodeID(n.via.Load())
+		s.Via, s.LosesLarge = ids.NodeID(n.via.Load()), n.losesLarge()
 		states = append(states, s)
 	}
 	slices.SortFunc(states, func(a, b State) int { return cmp.Compare(a.Node, b.Node) })
@@ -283,7 +298,8 @@ func (v *View) update(local *Local) (changed bool) {
 
 func stateOf(node ids.NodeID, r *report) State {
 	s := State{Node: node, Reports: r.run != 0, Stopping: r.has(stopping), DiskFull: r.has(diskFull),
-		Slow: r.has(slow), Outdated: r.has(outdated), CatchingUp: r.has(catchingUp), ReplicasMax: int(r.replicasMax)}
+		Slow: r.has(slow), Outdated: r.has(outdated), CatchingUp: r.has(catchingUp), ReplicasMax: int(r.replicasMax),
+		Withdrawn: r.has(withdrawn)}
 	if r.has(producersFit) {
 		s.Producers = BudgetHasRoom
 	} else if r.has(producersFull) {
@@ -299,10 +315,11 @@ func (v *View) describeSelf(local *Local, now time.Time) {
 	if err := v.checkMetadata(local.Controller, now); err != v.Outdated() {
 		v.outdated.Store(new(err))
 	}
+	v.checkRecovery(now)
 	backlogAt := time.Duration(v.backlogAt.Load())
 	v.own.replicasMax = int64(local.ReplicasMax)
 	v.own.flags = flagIf(local.Stopping, stopping) | flagIf(local.DiskFull, diskFull) |
-		flagIf(local.ReplicasMax > 0, limitsReplicas) |
+		flagIf(local.ReplicasMax > 0, limitsReplicas) | flagIf(v.withdrawal.cause != nil, slow|withdrawn) |
 		flagIf(!local.ProducersFull, producersFit) | flagIf(local.ProducersFull, producersFull) |
 		flagIf(v.diskJudge.slow || v.linkJudge.slow, slow) | flagIf(v.Outdated() != nil, outdated) |
 		flagIf(backlogAt != 0 && now.Sub(v.started)-backlogAt < catchingUpFor, catchingUp)
@@ -346,7 +363,7 @@ func (v *View) LogChanges() {
 			} else if s.Via == 0 && s.Reached && was.Via != 0 && was.Reached {
 				log.Info("the link to a node works again", "peer", s.Node)
 			}
-		case s.Slow && !was.Slow:
+		case s.Slow && !was.Slow && !s.Withdrawn:
 			log.Warn("this node is slow: handing over its leaderships", "err", v.Slowness())
 		case s.Outdated && !was.Outdated:
 			log.Warn("the metadata may be out of date: sending clients to other nodes", "err", v.Outdated())

@@ -2,6 +2,7 @@
 //
 //	loop.go                 runs the steps below in rounds; each round reads the state of its groups once
 //	pending.go              collects the groups for an early round
+//	stalls.go               gives up all leaderships if a group cannot commit, whatever the cause
 //	diskfull.go             transfers all leaderships while the disk is full
 //	isr.go                  tracks and publishes the in-sync replicas; lag.go counts and logs the lagging replicas
 //	handover.go             transfers leaderships while the node is slow or cut off

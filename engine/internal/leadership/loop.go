@@ -57,6 +57,7 @@ type Loop struct {
 	Lags     Lags
 	Disk     DiskWatcher
 	HandOver HandOver
+	Stalls   Stalls
 
 	cfg       *Config
 	isr       isrTracker
@@ -73,6 +74,7 @@ func NewLoop(cfg *Config, registration Registration) *Loop {
 	l := &Loop{cfg: cfg}
 	l.Disk.cfg, l.Disk.registration, l.HandOver.cfg = cfg, registration, cfg
 	l.isr = isrTracker{cfg: cfg, lags: &l.Lags}
+	l.Stalls.health, l.Stalls.stalls = cfg.Health, map[ids.GroupID]stall{}
 	return l
 }
 
@@ -125,6 +127,9 @@ func (l *Loop) round(ctx context.Context, groups []ids.GroupID, full bool) (movi
 	if now := l.cfg.Raft.Stats().Abandoned; now != l.abandoned {
 		l.cfg.Log.Warn("gave up leading: no majority of the replicas answers", "groups", now-l.abandoned)
 		l.abandoned = now
+	}
+	if full {
+		l.Stalls.round(l.cfg, l.groups.find(ids.MetadataGroup), l.led)
 	}
 	l.Disk.check(ctx)
 	changes := l.isr.update(l.cfg.Meta.Image(), l.led)

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 
 	"dyno/engine/gossip"
+	"dyno/engine/internal/health"
 	"dyno/engine/transport"
 	"dyno/engine/transport/tcp"
 	"dyno/internal/problem"
@@ -36,6 +37,9 @@ func (w *Watch) Check(p *Peers, log *slog.Logger) {
 func (p *Peers) checkConnection(peer tcp.PeerStats) error {
 	member, _ := p.Gossip.Lookup(peer.Node)
 	s := p.cfg.Health.Of(peer.Node)
+	if s.LosesLarge {
+		return fmt.Errorf("that node runs at %s: %w", member.Peer, health.ErrLargeLost)
+	}
 	if s.Reached && s.Via != 0 {
 		return fmt.Errorf("node %d relays the traffic to %s, because the link is broken: %w", s.Via, member.Peer,
 			cmp.Or(peer.Err, errNoHeartbeats))

@@ -1,0 +1,83 @@
+package leadership
+
+import (
+	"testing"
+	"time"
+
+	"dyno/engine/ids"
+	"dyno/engine/internal/health"
+	"dyno/engine/multiraft"
+	"dyno/engine/replica"
+)
+
+// stalledGroup is a group that node 1 leads, and whose last entry is not committed. Replica n is on node n.
+type stalledGroup struct {
+	Stalls
+	view     groupView
+	status   multiraft.Status
+	nodes    [4]health.State
+	isolated bool // the followers do not reach each other
+	now      time.Time
+}
+
+func (g *stalledGroup) Replica() ids.ReplicaID             { return 1 }
+func (g *stalledGroup) NodeOf(r ids.ReplicaID) ids.NodeID  { return ids.NodeID(r) }
+func (g *stalledGroup) Status() multiraft.Status           { return g.status }
+func (g *stalledGroup) Of(n ids.NodeID) health.State       { return g.nodes[n] }
+func (g *stalledGroup) Connected(from, to ids.NodeID) bool { return from == to || !g.isolated }
+
+func newStalledGroup() *stalledGroup {
+	g := &stalledGroup{status: multiraft.Status{Applied: 5, Last: 6}, now: time.Unix(0, 0)}
+	g.health, g.stalls = g, map[ids.GroupID]stall{}
+	g.view.Members = []replica.Progress{{ID: 1}, {ID: 2}, {ID: 3}}
+	for n := range g.nodes {
+		g.nodes[n] = health.State{Node: ids.NodeID(n), Reached: true}
+	}
+	return g
+}
+
+func (g *stalledGroup) commit() {
+	g.status.Applied++
+	g.status.Last++
+}
+
+func (g *stalledGroup) loseLarge() { g.nodes[2].LosesLarge, g.nodes[3].LosesLarge = true, true }
+
+func TestWhenALeaderGivesUp(t *testing.T) {
+	const never = 100
+	for name, c := range map[string]struct {
+		change func(g *stalledGroup, second int)
+		want   int // the second in which the leader gives up
+	}{
+		"an unknown cause":         {func(*stalledGroup, int) {}, 15},
+		"both links lose records":  {func(g *stalledGroup, _ int) { g.loseLarge() }, 3},
+		"one link has a bridge":    {func(g *stalledGroup, _ int) { g.loseLarge(); g.nodes[2].Via = 4 }, 15},
+		"nothing to commit":        {func(g *stalledGroup, _ int) { g.status.Last = g.status.Applied }, never},
+		"commits that are late":    {func(g *stalledGroup, _ int) { g.commit() }, never},
+		"new terms":                {func(g *stalledGroup, _ int) { g.view.Term++ }, never},
+		"a full follower":          {func(g *stalledGroup, _ int) { g.nodes[2].DiskFull = true }, never},
+		"a follower that withdrew": {func(g *stalledGroup, _ int) { g.nodes[2].Withdrawn = true }, never},
+		"a silent follower":        {func(g *stalledGroup, _ int) { g.view.Members[1].Silent = 16 }, never},
+		"two voters":               {func(g *stalledGroup, _ int) { g.view.Members[1].Learner = true }, never},
+		"unconnected followers":    {func(g *stalledGroup, _ int) { g.isolated = true }, never},
+		"a follower that returns":  {func(g *stalledGroup, s int) { g.nodes[2].Reached = s >= 20 }, 35},
+		"a queue of 10 s": {func(g *stalledGroup, s int) {
+			if s == 11 {
+				g.commit()
+			}
+		}, 41},
+	} {
+		g, second := newStalledGroup(), 0
+		for ; second < never; second++ {
+			c.change(g, second)
+			if _, tooLong := g.observe(g, &g.view, g.now); tooLong {
+				break
+			}
+			g.forgetUnseen(g.now)
+			g.now = g.now.Add(time.Second)
+		}
+		if second != c.want {
+			t.Errorf("%s: the leader gives up after %d s, want %d s", name, second, c.want)
+		}
+	}
+}
