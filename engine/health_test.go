@@ -236,7 +236,7 @@ func TestHealthDuringAnOutage(t *testing.T) {
 			t.Errorf("%+v", h)
 		}
 		c.powerCut(2)
-		h := c.after(5*time.Second, 1, "critical: no majority, partitions without a leader, node down")
+		h := c.after(5*time.Second, 1, "critical: no majority, partitions without a leader, node down, node not ready")
 		if !h.Stale || !c.nodes[0].ClusterStatus().Stale || h.Nodes[1].State != StateDown || h.Nodes[1].Leads != 0 {
 			t.Errorf("%+v", h)
 		}

@@ -80,6 +80,7 @@ type Node struct {
 	leadership   *leadership.Loop
 	leaderLoop   *lifecycle.Loop // runs the periodic work of partition leaders; nil for a single node
 	clock        *clockWatch
+	notReady     lifecycle.ReasonLog
 	peerWatch    peers.Watch
 	retention    *reclaim.Retention
 	offloader    *reclaim.Offloader

@@ -42,6 +42,20 @@ func (n *Node) checkSelf(ctx context.Context) {
 		problem.Raise(n.logger, problem.NodeSlow, "lead partitions", n.health.Slowness())
 		n.peerWatch.Check(n.peers, n.logger)
 	}
+	n.logReadiness()
+}
+
+// logReadiness logs the answer of /readyz. The start and the stop log their own progress.
+func (n *Node) logReadiness() {
+	if !n.life.Serving() || n.life.DrainPhase() != nil {
+		return
+	}
+	switch err := n.admin.Ready(); {
+	case err == nil && n.notReady.Due(""):
+		n.logger.Info("ready")
+	case err != nil && n.notReady.Due(err.Error()):
+		n.logger.Info("not ready", "err", err)
+	}
 }
 
 // describeSelf supplies this node's reports to the other nodes.

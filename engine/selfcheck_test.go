@@ -77,7 +77,7 @@ func TestHealthOfFrozenDisk(t *testing.T) {
 		c.get(3, "/readyz")
 		gate.Shut()
 		c.write("t", 1)
-		c.shows(15*time.Second, "critical: disk not responding, replicas out of sync", "Node 3: write the WAL")
+		c.shows(15*time.Second, "critical: disk not responding, replicas out of sync, node not ready", "Node 3: write the WAL")
 		if code, body := c.request(3, "/readyz"); code != 503 || !strings.Contains(body, "disk") {
 			t.Errorf("/readyz: %d %s", code, body)
 		}
@@ -146,6 +146,7 @@ func TestHealthOfFailingTasks(t *testing.T) {
 			return f
 		}, nil))
 		c.topic("t", 1, 3)
+		c.shows(2*time.Second, noProblems) // node 3 is ready, and does not wait for the next topic
 		broken.Store(true)
 		if _, err := kadm.NewClient(c.client()).CreateTopic(c.ctx(), 1, 3, nil, "u"); err != nil {
 			t.Fatal(err)

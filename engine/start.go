@@ -187,6 +187,7 @@ func newNode(c Config, dir *datadir.Dir) *Node {
 			QueueBytesMax: n.memory.PeerQueue, PoolBytesMax: n.memory.PeerQueues,
 		})
 		meta.Forwarder = n.peers.Client
+		n.life.SetObstacles(n.peers.Obstacles)
 	}
 	n.meta = metastore.New(meta)
 	n.access = backend.NewAccess(dir, n.meta)

@@ -29,6 +29,7 @@ type Report struct {
 	Cluster    string     `json:"cluster"`
 	Node       ids.NodeID `json:"node"`
 	NotServing string     `json:"not_serving,omitempty"` // the progress of the start; empty while the node serves
+	NotReady   string     `json:"not_ready,omitempty"`   // why /readyz fails although the node serves
 	Controller ids.NodeID `json:"controller"`            // 0 if unknown
 	Outdated   bool       `json:"outdated,omitempty"`    // the node's metadata may be out of date
 	Disk       Disk       `json:"disk"`

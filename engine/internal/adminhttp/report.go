@@ -71,6 +71,9 @@ func (s *Server) BriefReport() admin.Report {
 	} else if err != nil {
 		r.NotServing = err.Error()
 	} else if n := s.parts.Load(); n != nil {
+		if err := s.Ready(); err != nil {
+			r.NotReady = strings.TrimPrefix(err.Error(), lifecycle.ErrNotReady.Error()+": ")
+		}
 		for _, t := range s.meter.read(n) {
 			r.Topics = append(r.Topics, t.TopicReport)
 		}
@@ -125,10 +128,12 @@ func (s *Server) PeersStarted() { s.peersStarted.Store(true) }
 
 // Health returns the health of the cluster. It waits for the other nodes. The caller must not modify the result.
 func (s *Server) Health() *diagnosis.Health {
+	ready := s.Ready() == nil
 	s.healthMu.Lock()
-	if s.health == nil || time.Since(s.healthAt) >= healthMaxAge && !s.gathering.Load() {
+	expired := time.Since(s.healthAt) >= healthMaxAge || ready != s.healthReady
+	if s.health == nil || expired && !s.gathering.Load() {
 		s.gathering.Store(true)
-		s.healthAt = time.Now()
+		s.healthAt, s.healthReady = time.Now(), ready
 		s.health = sync.OnceValue(func() *diagnosis.Health {
 			defer s.gathering.Store(false)
 			return diagnosis.Assess(s.gather())

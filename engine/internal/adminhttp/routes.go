@@ -34,7 +34,7 @@ func (s *Server) routes() []route {
 	const read, change = access.Describe, access.Alter
 	return []route{
 		{"GET /healthz", anyone, s.probe(s.Life.Err)},
-		{"GET /readyz", anyone, s.probe(s.ready)},
+		{"GET /readyz", anyone, s.probe(s.Ready)},
 		{"GET /{$}", read, func(w http.ResponseWriter, r *http.Request) {
 			diagnosis.WritePage(w, s.Health(), r.FormValue("q"), isSet(r, "all"))
 		}},
@@ -105,7 +105,8 @@ func (s *Server) probe(check func() error) http.HandlerFunc {
 	}
 }
 
-func (s *Server) ready() error {
+// Ready returns the answer of /readyz, which the status and the node's log repeat.
+func (s *Server) Ready() error {
 	if err := s.Life.Ready(); err != nil {
 		return err
 	}
@@ -113,7 +114,10 @@ func (s *Server) ready() error {
 	if err := CheckDisk(n.Storage.WAL); err != nil {
 		return fmt.Errorf("%w: %w", lifecycle.ErrNotReady, err)
 	}
-	return n.Readiness.Check()
+	if err := n.Readiness.Check(); err != nil {
+		return fmt.Errorf("%w%s", err, s.Life.Obstacles())
+	}
+	return nil
 }
 
 // stalledAfter is how long a write or a sync may take before the node is not ready.

@@ -105,9 +105,10 @@ type Server struct {
 	peersStarted atomic.Bool
 	gathering    atomic.Bool // A slow computation of the health is shared, however old it is.
 
-	healthMu sync.Mutex               // guards the fields below
-	health   func() *diagnosis.Health // computes the result once, and makes other callers wait for it
-	healthAt time.Time
+	healthMu    sync.Mutex               // guards the fields below
+	health      func() *diagnosis.Health // computes the result once, and makes other callers wait for it
+	healthAt    time.Time
+	healthReady bool // the node was ready at healthAt
 }
 
 // Listen starts to serve on l, which the Server then owns.

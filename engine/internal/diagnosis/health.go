@@ -18,6 +18,7 @@ import (
 	"dyno/engine/internal/repair"
 	"dyno/engine/internal/usage"
 	"dyno/engine/metadata"
+	"dyno/internal/mutant"
 )
 
 // Health is the response of GET /cluster/health, and the source of the status page and of the health metrics. It is
@@ -220,6 +221,9 @@ func (a *assessment) checkNode(id ids.NodeID) {
 		n.State, n.Note = "disk full", "no free inodes"
 	case r.Disk.Full:
 		n.State = "disk full"
+	}
+	if r.NotReady != "" && !mutant.HideNotReady.On() {
+		a.add(notReady, "Node %d is not ready: %s.", id, r.NotReady)
 	}
 	if counts.behind > 0 {
 		a.add(outOfSync, "Node %d has %d of its %d replicas out of sync.", id, counts.behind, n.Holds)

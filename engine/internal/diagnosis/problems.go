@@ -40,6 +40,7 @@ const (
 	damaged
 	settingsDiffer
 	outOfSync
+	notReady
 	transactionHanging
 	compactionFailing
 	compactionLong
@@ -80,6 +81,9 @@ var kinds = [kindCount]Problem{
 	outOfSync: {Kind: "out_of_sync", Title: "Replicas out of sync",
 		Action: "Solve the problems above first. After a restart, the number falls by itself. If it does not fall, " +
 			"check the node's disk and network."},
+	notReady: {Kind: "not_ready", Title: "Node not ready",
+		Action: "Wait if the node is catching up or stopping. Otherwise remove the cause that it names. Do not stop " +
+			"another node."},
 	transactionHanging: {Kind: "transaction_hanging", Title: "Transaction hanging",
 		Action: "Consumers with read_committed cannot advance. Solve the other problems first. If no coordinator " +
 			"knows the transaction, end it with \"kafka-transactions abort\"."},

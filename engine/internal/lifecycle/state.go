@@ -26,13 +26,14 @@ const StartTimeout = 5 * time.Minute
 
 // State records whether a node is starting, serving, draining or failed. It is safe for concurrent use.
 type State struct {
-	log      *slog.Logger
-	ctx      context.Context // canceled by Fail, with the error as its cause
-	cancel   context.CancelCauseFunc
-	fail     sync.Once
-	serving  atomic.Bool
-	progress atomic.Pointer[string]
-	drain    atomic.Pointer[events.DrainPhase]
+	log       *slog.Logger
+	ctx       context.Context // canceled by Fail, with the error as its cause
+	cancel    context.CancelCauseFunc
+	fail      sync.Once
+	serving   atomic.Bool
+	progress  atomic.Pointer[string]
+	obstacles func() string // may be nil
+	drain     atomic.Pointer[events.DrainPhase]
 }
 
 // NewState returns the state of a node that is starting.
@@ -49,8 +50,22 @@ func (s *State) SetProgress(format string, args ...any) {
 	s.progress.Store(new(fmt.Sprintf(format, args...)))
 }
 
-// Progress returns the text of the last SetProgress.
-func (s *State) Progress() string { return *s.progress.Load() }
+// Progress returns the text of the last SetProgress, followed by the obstacles.
+func (s *State) Progress() string { return *s.progress.Load() + s.Obstacles() }
+
+// SetObstacles sets the function that says why the node cannot talk to other nodes. That is the usual reason for any
+// wait, so no step has to report it. SetObstacles must be called before other goroutines use the State.
+func (s *State) SetObstacles(f func() string) { s.obstacles = f }
+
+// Obstacles returns a suffix for the reason why the node is not ready. It is empty if there are no obstacles.
+func (s *State) Obstacles() string {
+	if s.obstacles != nil {
+		if text := s.obstacles(); text != "" {
+			return " (" + text + ")"
+		}
+	}
+	return ""
+}
 
 // SetServing is called with true when startup is complete, and with false when the node begins to close.
 func (s *State) SetServing(serving bool) { s.serving.Store(serving) }

@@ -10,7 +10,7 @@
 //     Fencing, membership and leadership are decided by package health, by the metadata and by Raft.
 //   - An address may be wrong or outdated, so each connection begins with a greeting in both directions (greeting.go).
 //     It is closed unless both ends belong to one cluster and the dialled node has answered (gate.go). The next attempt
-//     resolves the host name again.
+//     looks up the host name again, but does not depend on a quick answer (resolver.go).
 //   - An older dyno knows no greetings. A connection without one is allowed only below metadata.LevelIdentity.
 //   - A node with an empty directory talks to at most one existing cluster (adoption.go).
 //   - A connection closes after 5 s without an acknowledgement, even if it is idle (network.go), and at once if its
@@ -21,5 +21,5 @@
 //
 // One goroutine accepts connections, and one runs the gRPC server. Each new connection gets a goroutine that reads the
 // connection's greeting and first bytes. A node without an identity starts a goroutine for each node that it greets.
-// Close waits for all of them, and for the goroutines of the transport and of gossip.
+// Each name lookup has a goroutine. Close waits for all of them, and for those of the transport and of gossip.
 package peers

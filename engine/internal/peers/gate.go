@@ -11,6 +11,7 @@ import (
 	"dyno/engine/ids"
 	"dyno/engine/internal/datadir"
 	"dyno/engine/transport/tcp"
+	"dyno/internal/mutant"
 )
 
 // gate exchanges greetings on each connection of the peer port, before any protocol uses the connection. It is safe for
@@ -50,8 +51,8 @@ func (g *gate) greeting(to ids.NodeID) greeting {
 		Directory: dir.Meta().Directory, Incarnation: g.cfg.Self.Incarnation, To: to}
 }
 
-// dial connects to addr, and returns the connection only if the given node of this cluster answers. Each call resolves
-// the host name again. Errors: tcp.ErrForeignCluster, tcp.ErrWrongNode, ErrUnconfirmed, and network errors.
+// dial connects to addr, and returns the connection only if the given node of this cluster answers.
+// Errors: tcp.ErrForeignCluster, tcp.ErrWrongNode, ErrUnconfirmed, and network errors.
 func (g *gate) dial(ctx context.Context, to ids.NodeID, addr string) (net.Conn, error) {
 	c, peer, err := g.greet(ctx, to, addr)
 	if errors.Is(err, errNoGreeting) && !g.requiresGreetings() {
@@ -148,7 +149,7 @@ func (g *gate) refuse(c net.Conn, err error) error {
 		g.warned[count] = time.Now()
 	}
 	g.mu.Unlock()
-	if warn {
+	if warn && !mutant.SilentRefusal.On() {
 		g.cfg.Log.Warn("peer connection refused", "node", g.cfg.Dir.Node, "from", c.RemoteAddr(), "err", err)
 	}
 	return err

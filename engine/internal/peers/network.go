@@ -31,6 +31,11 @@ func (SystemNetwork) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	return c, err
 }
 
+// LookupHost returns the IP addresses of a host.
+func (SystemNetwork) LookupHost(ctx context.Context, name string) ([]string, error) {
+	return net.DefaultResolver.LookupHost(ctx, name)
+}
+
 const (
 	// tcpUserTimeout is how long sent data and keep-alive probes may stay unacknowledged. With the system's default, a
 	// dead connection would be kept for minutes, and would retransmit only rarely after its link has returned.

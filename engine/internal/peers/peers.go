@@ -27,6 +27,7 @@ import (
 	"dyno/engine/transport"
 	grpctransport "dyno/engine/transport/grpc"
 	"dyno/engine/transport/tcp"
+	"dyno/internal/mutant"
 	"dyno/internal/problem"
 	"dyno/internal/tlsconn"
 )
@@ -73,6 +74,8 @@ type Peers struct {
 
 	cfg      Config
 	gate     *gate
+	resolver *resolver // nil if the network looks up no names
+	failed   failedAttempts
 	mux      *portMux
 	rpc      *grpc.Server
 	stats    func() tcp.Stats
@@ -84,6 +87,10 @@ type Peers struct {
 // New returns a Peers value. It opens no connection until Start is called.
 func New(cfg Config) *Peers {
 	p := &Peers{cfg: cfg}
+	if names, ok := cfg.Network.(nameService); ok && !mutant.InlineLookup.On() {
+		p.resolver = newResolver(names)
+		p.cfg.Network = p.resolver
+	}
 	p.gate = newGate(&p.cfg)
 	p.Client = admin.NewClient(admin.ClientConfig{Addr: p.Addr, Dial: p.Dial,
 		Via: func(to ids.NodeID) ids.NodeID { return cfg.Health.Of(to).Via }})
@@ -95,12 +102,19 @@ func New(cfg Config) *Peers {
 func (p *Peers) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	to := dialtarget.Of(ctx)
 	c, err := p.gate.dial(ctx, to, addr)
-	return c, p.cfg.reportTrust(to, addr, err)
+	err = p.cfg.reportTrust(to, addr, err)
+	p.failed.record(to, addr, err)
+	return c, err
 }
 
 // Start opens the peer port and starts the gossip protocol. The service argument handles RPCs from other nodes. If
 // Start fails, the caller need not call Close.
-func (p *Peers) Start(service admin.Node) error {
+func (p *Peers) Start(service admin.Node) (err error) {
+	defer func() {
+		if err != nil {
+			p.resolver.Close()
+		}
+	}()
 	l, err := p.cfg.Network.Listen(p.cfg.Listen)
 	if err != nil {
 		return fmt.Errorf("listen for peers: %w", err)
@@ -130,6 +144,7 @@ func (p *Peers) Start(service admin.Node) error {
 // the server's streams. Gossip closes after both, so the other nodes can hold elections while gossip announces that
 // this node leaves.
 func (p *Peers) Close() error {
+	defer p.resolver.Close()
 	err := errors.Join(p.Client.Close(), p.Transport.Close())
 	p.rpc.Stop()
 	p.serving.Wait()
