@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
@@ -13,7 +14,6 @@ import (
 	"dyno/engine/ids"
 	"dyno/engine/internal/controller"
 	"dyno/engine/internal/datadir"
-	"dyno/engine/internal/metastore"
 	"dyno/engine/metadata"
 	"dyno/wal"
 	"dyno/wal/vfs"
@@ -250,6 +250,31 @@ func TestClusterReplacedMeanwhile(t *testing.T) {
 	})
 }
 
+// A supervisor restarts a node that has the id of another node. The cluster could spare that other node, but the
+// refused directory must not take the id when the other node stops.
+func TestMistypedRejoinIsNotRepeated(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		c := newTestCluster(t, 3)
+		c.topic("t", 3, 3)
+		mistyped := c.cfg[2]
+		mistyped.FS, mistyped.Peers = vfs.NewMem(1), slices.Clone(mistyped.Peers)
+		mistyped.KafkaAddr, mistyped.RaftAddr, mistyped.AdminAddr = "127.0.0.9:1", "127.0.0.9:2", "127.0.0.9:3"
+		mistyped.Peers[2].Raft = mistyped.RaftAddr
+		if err := Format(mistyped.FS, mistyped.DataDir, "bed", 3, Rejoin); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := Open(mistyped); !errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), "node 3 is running") {
+			t.Fatalf("the first start: got %v, want ErrConfig", err)
+		}
+		c.stop(3)
+		pass(15 * time.Second)
+		if _, err := Open(mistyped); !errors.Is(err, ErrWiped) {
+			t.Fatalf("the second start: got %v, want ErrWiped", err)
+		}
+		c.start(3)
+	})
+}
+
 // TestClusterReplaced checks that an unrelated directory cannot take the ID of a running node. Once the ID is assigned
 // to a new directory, the old node stops.
 func TestClusterReplaced(t *testing.T) {
@@ -258,8 +283,8 @@ func TestClusterReplaced(t *testing.T) {
 		c.topic("t", 3, 3)
 		ask := admin.Rejoin{Cluster: "bed", Node: 3, Directory: "new", Level: metadata.LevelNewest}
 		_, err := c.nodes[0].members.ServeRejoin(c.ctx(), ask)
-		if !errors.Is(metastore.DecodeError(err), metadata.ErrBrokerAlive) {
-			t.Fatalf("got %v, want ErrBrokerAlive", err)
+		if refusal, ok := errors.AsType[*admin.Error](err); !ok || refusal.Kind != "id_in_use" {
+			t.Fatalf("got %v, want id_in_use", err)
 		}
 		ask.Cluster = "other"
 		var adminErr *admin.Error

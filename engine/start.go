@@ -200,7 +200,7 @@ func newNode(c Config, dir *datadir.Dir) *Node {
 	})
 	n.members = membership.NewManager(membership.Config{
 		Dir: dir, Life: n.life, Meta: n.meta, Peers: n.peers, Configured: c.Peers, ListenAddr: c.RaftAddr,
-		RaftAddr: raftAddr, AdminAddr: c.AdminAddr, Rack: c.Rack,
+		RaftAddr: raftAddr, AdminAddr: c.AdminAddr, Rack: c.Rack, Health: n.health,
 		CancelMovesTo: n.rebalancer.CancelMovesTo, Hosts: n.hosts, Now: c.Now, Log: n.logger,
 	})
 	n.elector = &leadership.Elector{

@@ -3,6 +3,7 @@
 //	identity.go           a node stores the identity of its cluster, which its connections present
 //	join.go               a node without a WAL asks whether it may take part
 //	rejoin.go             a node that was added, or has lost its WAL, gets new replicas
+//	rejoinguard.go        a new directory with a mistyped node id does not replace another node's directory
 //	rollbackdetection.go  the nodes find out whether one of them runs on an older copy of its data directory
 //	rollback.go           such a node rejoins, or catches up with the replicas that it has
 //	register.go           a node publishes its addresses, and registers again after it was fenced

@@ -9,6 +9,7 @@ import (
 
 	"dyno/engine/admin"
 	"dyno/engine/ids"
+	"dyno/engine/internal/lifecycle"
 	"dyno/engine/metadata"
 	"dyno/engine/transport/tcp"
 )
@@ -99,14 +100,26 @@ func (m *Manager) ServeHello(ctx context.Context, h admin.Hello) (admin.Welcome,
 	switch {
 	case img.Cluster.ID != "" && !known && !img.MetadataOn(h.Node): // unlike Image.Stranger, at every cluster level
 		w.State = admin.Stranger
+		m.logRefusal(h.Node, lifecycle.ErrNotMember)
 	case known && b.Awaited():
 		w.State = admin.Added
 	case known:
 		w.State, w.Directory = admin.Met, b.Directory
+		if b.Directory != h.Directory {
+			m.logRefusal(h.Node, fmt.Errorf("the cluster knows node %d with data directory %s, but the caller has %s",
+				h.Node, b.Directory, h.Directory))
+		}
 	case img.Cluster.ID != "":
 		w.State = admin.New
 	}
 	return w, nil
+}
+
+// logRefusal logs why another node may not join.
+func (m *Manager) logRefusal(node ids.NodeID, cause error) {
+	if m.refusals.Due(fmt.Sprint(node, cause)) {
+		m.Log.Warn("refused a node that asks to join", "peer", node, "err", cause)
+	}
 }
 
 // checkCluster refuses a request from a node of another cluster.

@@ -80,8 +80,8 @@ func (m *Manager) admitted(answers []answer) (ok bool, err error) {
 		case a.err != nil:
 		case a.State == admin.Met:
 			err = fmt.Errorf("%w: the cluster knows node %d with data directory %s, but this directory (%s) is empty; "+
-				"check --peers, and restore the old directory, or, to rejoin without its data, move this directory "+
-				"aside and run: %s",
+				"check the node id and --peers, and restore the old directory, or, to rejoin without its data, "+
+				"move this directory aside and run: %s",
 				datadir.ErrWiped, m.Dir.Node, a.Directory, m.Dir.Meta().Directory, m.Dir.RejoinCommand())
 		case a.State == admin.Stranger:
 			err = m.Meta.NotMemberError()

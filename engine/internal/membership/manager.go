@@ -10,6 +10,7 @@ import (
 	"dyno/engine/admin"
 	"dyno/engine/ids"
 	"dyno/engine/internal/datadir"
+	"dyno/engine/internal/health"
 	"dyno/engine/internal/lifecycle"
 	"dyno/engine/internal/metastore"
 	"dyno/engine/internal/peers"
@@ -20,6 +21,7 @@ type Config struct {
 	Dir        *datadir.Dir
 	Life       *lifecycle.State
 	Meta       *metastore.Store
+	Health     *health.View
 	Peers      *peers.Peers // nil for a single node
 	Configured []peers.Peer // the nodes in the configuration, including this node
 	ListenAddr string       // listen address of the peer port
@@ -38,10 +40,11 @@ type Config struct {
 // called from a single goroutine.
 type Manager struct {
 	Config
-	kafkaAddr     string        // set by Register
-	registrations atomic.Uint64 // number of completed attempts to register
-	wrongAddress  sync.Once     // limits the warning about errWrongAddress to one
-	recovering    atomic.Bool   // ForceRecover is running
+	kafkaAddr     string              // set by Register
+	registrations atomic.Uint64       // number of completed attempts to register
+	wrongAddress  sync.Once           // limits the warning about errWrongAddress to one
+	recovering    atomic.Bool         // ForceRecover is running
+	refusals      lifecycle.ReasonLog // of other nodes that ask to join
 	witness       witness
 	floors        atomic.Pointer[floors] // set if the node was rolled back and keeps its replicas
 	unsurveyed    []ids.NodeID           // the nodes whose logs the floors do not cover; see raiseFloors

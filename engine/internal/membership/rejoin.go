@@ -101,12 +101,13 @@ func (m *Manager) awaitReadmission(directory string, keep func(context.Context) 
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), lifecycle.StartTimeout)
 	defer cancel()
-	logged := ""
+	defer m.Life.SetProgress("waiting for a majority of the nodes")
+	var reasons lifecycle.ReasonLog
 	for {
 		if keep(ctx) {
 			return nil, errKeepReplicas
 		}
-		var last error
+		var last, refused error
 		contacts, foreign := m.contacts(), 0
 		for _, node := range contacts {
 			membership, err := m.requestReadmission(ctx, node, directory)
@@ -123,10 +124,17 @@ func (m *Manager) awaitReadmission(directory string, keep func(context.Context) 
 				}
 			}
 			last = err
+			if answer, ok := errors.AsType[*admin.Error](err); ok {
+				refused = fmt.Errorf("node %d has refused: %w", node, answer)
+			}
 		}
-		m.Life.SetProgress("%s", waitingForReadmission)
-		if last != nil && last.Error() != logged {
-			logged = last.Error()
+		if refused == nil {
+			m.Life.SetProgress("%s", waitingForReadmission)
+		} else {
+			last = refused
+			m.Life.SetProgress("%s; %v", waitingForReadmission, refused)
+		}
+		if last != nil && reasons.Due(last.Error()) {
 			m.Log.Warn(waitingForReadmission, "err", last)
 		}
 		if !sleep.For(ctx, rejoinInterval) {
@@ -187,6 +195,12 @@ func replicas(list []admin.Member) []metadata.Replica {
 
 // finalRefusal returns an error for the operator if err is a refusal that a retry cannot fix, and nil otherwise.
 func (m *Manager) finalRefusal(err error) error {
+	if refusal, ok := errors.AsType[*admin.Error](err); ok && refusal.Kind == idInUse {
+		// Without the flag, a supervisor that restarts this node does not repeat the request.
+		err := m.Dir.Update(func(meta *datadir.Meta) { meta.Rejoin = false })
+		return errors.Join(fmt.Errorf("%w: %w; move this directory aside, and format it with the id of the node that "+
+			"has lost its WAL", lifecycle.ErrConfig, refusal), err)
+	}
 	switch refusal := metastore.DecodeError(err); {
 	case errors.Is(refusal, metadata.ErrUnknownBroker):
 		return fmt.Errorf("%w: the cluster has never had a node %d; format its directory without --rejoin",
@@ -206,6 +220,14 @@ func (e *lastCopyError) Error() string {
 
 // ServeRejoin handles the request of another node to be readmitted.
 func (m *Manager) ServeRejoin(ctx context.Context, r admin.Rejoin) (admin.Rejoined, error) {
+	out, err := m.readmit(ctx, r)
+	if err != nil {
+		m.logRefusal(r.Node, err)
+	}
+	return out, err
+}
+
+func (m *Manager) readmit(ctx context.Context, r admin.Rejoin) (admin.Rejoined, error) {
 	if err := m.checkCluster(r.Cluster, r.Node); err != nil {
 		return admin.Rejoined{}, err
 	}
@@ -215,6 +237,9 @@ func (m *Manager) ServeRejoin(ctx context.Context, r admin.Rejoin) (admin.Rejoin
 	if level := m.Meta.Image().Level(); level > max(r.Level, metadata.LevelFirst) {
 		return admin.Rejoined{}, fmt.Errorf("the cluster has level %d, which the joining node cannot read: "+
 			"start node %d with the same version as the other nodes", level, r.Node)
+	}
+	if err := m.checkReplacement(ctx, r); err != nil {
+		return admin.Rejoined{}, err
 	}
 	res, err := m.Meta.Change(ctx, &metadata.Readmit{Node: r.Node, Directory: r.Directory, Old: r.Old})
 	if errors.Is(err, metadata.ErrMoving) { // moves to the node would never finish: cancel them before the node retries
