@@ -61,12 +61,15 @@ type process struct {
 }
 
 const (
+	clusterID    = "simulated"
 	dataDir      = "data"
 	segmentBytes = 256 << 10
 )
 
 func newCluster(seed uint64, nodes int, t *trace) (*cluster, error) {
-	c := &cluster{net: memnet.NewSwitch(seed, t.sent), trace: t, created: time.Now(), seed: seed, clocks: new(clocks)}
+	c := &cluster{net: memnet.NewSwitch(seed, t.sent), trace: t, created: time.Now(), seed: seed,
+		clocks: new(clocks)}
+	t.note(newClusterNote)
 	for i := range nodes + 1 {
 		n := &node{c: c, id: i + 1, out: i == nodes}
 		if err := n.format(seed + uint64(i)); err != nil {
@@ -81,7 +84,7 @@ func newCluster(seed uint64, nodes int, t *trace) (*cluster, error) {
 // format replaces the disk of a stopped node with a newly formatted disk.
 func (n *node) format(seed uint64, options ...engine.FormatOption) error {
 	n.disk = vfs.NewMem(seed)
-	return engine.Format(n.disk, dataDir, "simulated", ids.NodeID(n.id), options...)
+	return engine.Format(n.disk, dataDir, clusterID, ids.NodeID(n.id), options...)
 }
 
 // join marks the node as a member and formats its disk. The caller must then start the node.
@@ -128,7 +131,7 @@ func (n *node) start() {
 	cfg := engine.Config{
 		DataDir: dataDir, KafkaAddr: addr(n.id, 9092), RaftAddr: addr(n.id, 9192), AdminAddr: addr(n.id, 9292),
 		Rack: fmt.Sprintf("%c/%d", 'a'+n.id%2, n.id), Timeouts: n.c.timeouts, // two sites
-		FS: vfs.Slow(disk, syncTime), Network: l.host, Log: slog.New(n.c.trace.handler()),
+		FS: vfs.Slow(disk, syncTime), Network: l.host, Log: slog.New(n.c.trace.handler()).With("machine", n.id),
 		Now:      func() time.Time { return n.c.clocks.of(n.id) },
 		BootTime: func() time.Duration { return time.Since(n.c.created) },
 		// Segments fill up within seconds, so that entries are offloaded to partition files.
@@ -144,15 +147,15 @@ func (n *node) start() {
 		l.disk = simdisk.New(*limits)
 		cfg.FS = vfs.Limited(disk, l.disk)
 	}
-	if n.c.configure != nil {
-		n.c.configure(&cfg)
-	}
 	peers := slices.Clone(n.c.founders)
 	if !slices.Contains(peers, n) {
 		peers = append(peers, n)
 	}
 	for _, p := range peers {
-		cfg.Peers = append(cfg.Peers, engine.Peer{Node: ids.NodeID(p.id), Raft: addr(p.id, 9192)})
+		cfg.Peers = append(cfg.Peers, engine.Peer{Node: ids.NodeID(p.id), Raft: memnet.HostName(p.id) + ":9192"})
+	}
+	if n.c.configure != nil {
+		n.c.configure(&cfg)
 	}
 	n.c.tasks.Go(func() {
 		l.run, l.err = engine.Open(cfg)

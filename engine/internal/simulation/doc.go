@@ -13,8 +13,12 @@
 // read_committed. Disks also fill up for some seconds, and coordinators lose power while they end a transaction.
 //
 // Each run ends with a new cluster under faults that last: broken links, slow links, slow and full disks, a paused
-// node, and stale or swapped addresses. Meanwhile it checks that clients make progress, that spared partitions keep
-// their latency, that the status is true, and that no leadership flaps; see lastingfaults.go and progress.go.
+// node, links that lose large messages, a firewall, slow name lookups, and stale or swapped addresses. Meanwhile it
+// checks that clients make progress, that spared partitions keep their latency, that the status is true, and that no
+// leadership flaps; see lastingfaults.go and progress.go. In a last cluster, an operator gives a node a wrong id,
+// cluster, address or certificate. Both sides must name the cause, and nothing may be lost; see mistakes.go.
+//
+// The network is a memnet.Switch. Its windows shrink to a few hundred bytes at times, so that writes block.
 //
 // One seed in five has disks with limits and a small page cache (package simdisk). The tests in limiteddisk_test.go
 // measure latencies on such disks.
@@ -55,7 +59,7 @@
 //
 //	make sim        # 1,000 seeds on all cores; lists the seeds that failed, and writes their traces to bin
 //	make sim SEED=7 # one seed; writes the trace to bin/sim-7.txt
-//	make sim PROGRESS=1 # only the lasting faults, which takes a quarter of the time
+//	make sim PROGRESS=1 # only the lasting faults and the mistakes, which takes a quarter of the time
 //	make age        # 200 seeds of Age; with SEED=7, one seed and the series of all its figures
 //	make mutants    # includes the scenarios
 //

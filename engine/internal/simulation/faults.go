@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"context"
+	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -22,7 +23,7 @@ func (r *run) injectFaults(ctx context.Context) {
 		n := r.c.nodes[rng.IntN(len(r.c.nodes))]
 		other := r.c.nodes[rng.IntN(len(r.c.nodes))]
 		long := time.Duration(rng.Int64N(int64(8 * time.Second)))
-		switch rng.IntN(10) {
+		switch rng.IntN(12) {
 		case 0, 1, 2:
 			r.facts.fault("power cut")
 			n.cutPower()
@@ -64,7 +65,31 @@ func (r *run) injectFaults(ctx context.Context) {
 			r.facts.fault("clock jump")
 			n.setSkew(time.Duration(rng.Int64N(int64(2*time.Hour))) - time.Hour)
 			r.later(ctx, long, func() { n.setSkew(0) })
+		default:
+			r.later(ctx, long, r.degradeNetwork(rng, n))
 		}
+	}
+}
+
+// degradeNetwork begins a fault that lets heartbeats pass. It returns the function that ends the fault.
+func (r *run) degradeNetwork(rng *rand.Rand, n *node) (end func()) {
+	network := r.c.net
+	switch rng.IntN(3) {
+	case 0:
+		r.facts.fault("large messages lost")
+		for _, other := range r.c.nodes {
+			network.SetFault(n.id, other.id, memnet.LosesLarge, rng.IntN(4) > 0)
+			network.SetFault(other.id, n.id, memnet.LosesLarge, rng.IntN(4) > 0)
+		}
+		return network.Heal
+	case 1:
+		r.facts.fault("slow lookups")
+		network.SetLookupTime(lookupTime)
+		return func() { network.SetLookupTime(0) }
+	default:
+		r.facts.fault("blocking writes")
+		network.SetWindow(256 << rng.IntN(5))
+		return func() { network.SetWindow(memnet.DefaultWindow) }
 	}
 }
 
@@ -103,6 +128,8 @@ func (r *run) fillDisks(ctx context.Context) {
 func (r *run) clearFaults() {
 	r.c.net.Heal()
 	r.c.net.SetDelay(memnet.DefaultDelay)
+	r.c.net.SetWindow(memnet.DefaultWindow)
+	r.c.net.SetLookupTime(0)
 	for _, n := range r.c.nodes {
 		n.setSkew(0)
 		n.start()

@@ -163,6 +163,20 @@ func TestCutOffNodeSendsClientsAway(t *testing.T) {
 	})
 }
 
+// A node that no other node can connect to still gets their reports, in which nothing is wrong.
+func TestFirewalledNodeIsNotHealthy(t *testing.T) {
+	inOneSite(t, func(t *testing.T, p *progressRun, _ *kgo.Client) {
+		p.faults.Firewalled = 3
+		p.faults.set(p.c, true)
+		defer p.c.net.Heal()
+		time.Sleep(2 * statusWithin)
+		p.checkReasons(3, "check that it can connect to host-3:9192")
+		if len(p.t.violations) > 0 {
+			t.Error(p.t.violations)
+		}
+	})
+}
+
 const lookUpsTried = 30
 
 // lookUps returns how many Metadata requests a node answers on one connection.

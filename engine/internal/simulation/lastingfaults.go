@@ -16,6 +16,9 @@ import (
 type lasting struct {
 	Nodes              int
 	Cuts               [][2]int // the links that are cut, from one node to another
+	LosesLarge         [][2]int // the links that lose only large messages
+	Firewalled         int      // no other node can connect to this node
+	SlowLookups        bool     // all connections between nodes break once, and each name lookup takes lookupTime
 	Paused, Full       int
 	SlowDisk, SlowLink []int
 	// Stale holds two nodes. The connections that the first node opens to the second reach a third node.
@@ -29,6 +32,8 @@ type lasting struct {
 const (
 	slowFactor = 20
 	swapTime   = 3 * time.Second
+	// lookupTime is how long a lookup takes if the first name server is silent.
+	lookupTime = 5 * time.Second
 	// linkSets is the number of sets of directed links among three nodes, without the empty set.
 	linkSets = 1<<6 - 1
 )
@@ -68,6 +73,12 @@ func lastingOf(seed uint64, rng *rand.Rand) lasting {
 		func() { f.Intermittent, f.Paused = true, a },
 		func() { f.Intermittent, f.SlowDisk = true, []int{a} },
 		func() { f.Intermittent, f.SlowLink = true, []int{a} },
+		func() { f.LosesLarge = slices.Concat(f.linksFrom(a), f.linksTo(a)) },
+		func() { f.LosesLarge = f.linksFrom(a) },
+		func() { f.LosesLarge = f.linksTo(a) },
+		func() { f.LosesLarge = [][2]int{{a, b}, {b, a}} },
+		func() { f.Firewalled = a },
+		func() { f.SlowLookups = true },
 	}
 	kinds[(seed/6*3+map[uint64]uint64{2: 0, 4: 1, 5: 2}[seed%6])%uint64(len(kinds))]()
 	return f
@@ -79,6 +90,25 @@ func (f *lasting) all() (nodes []int) {
 	}
 	return nodes
 }
+
+func (f *lasting) linksFrom(node int) (links [][2]int) {
+	for _, other := range f.all() {
+		if other != node {
+			links = append(links, [2]int{node, other})
+		}
+	}
+	return links
+}
+
+func (f *lasting) linksTo(node int) (links [][2]int) {
+	for _, l := range f.linksFrom(node) {
+		links = append(links, [2]int{l[1], l[0]})
+	}
+	return links
+}
+
+// resetsConnections reports whether the faults only break the connections between the nodes for a moment.
+func (f *lasting) resetsConnections() bool { return f.Swapped[0] != 0 || f.SlowLookups }
 
 // cutLinks numbers the directed links between the nodes, and cuts the chosen ones.
 func (f *lasting) cutLinks(chosen func(number int) bool) {
@@ -101,8 +131,11 @@ func (f *lasting) linked(a, b int) bool {
 	if a == f.Paused || b == f.Paused {
 		return false
 	}
+	if a != b && (a == f.Firewalled || b == f.Firewalled) {
+		return false
+	}
 	broken := func(l [2]int) bool { return l == [2]int{a, b} || l == [2]int{b, a} }
-	return !slices.ContainsFunc(f.Cuts, broken) && !broken(f.Stale)
+	return !slices.ContainsFunc(slices.Concat(f.Cuts, f.LosesLarge), broken) && !broken(f.Stale)
 }
 
 // reaches reports whether a chain of working links connects two nodes.
@@ -152,7 +185,7 @@ func (f *lasting) slowNode() int {
 
 // spares reports whether the faults leave a leader and a majority of the replicas alone.
 func (f *lasting) spares(leader int, replicas []int) bool {
-	return f.Swapped[0] == 0 && !f.isSlow(leader) && leader != f.Full && f.connected(leader) &&
+	return !f.resetsConnections() && !f.isSlow(leader) && leader != f.Full && f.connected(leader) &&
 		hasMajority(replicas, func(n int) bool { return f.linked(leader, n) && !f.isSlow(n) && n != f.Full })
 }
 
@@ -166,6 +199,14 @@ var quietDisk = simdisk.Limits{BytesPerSecond: 200e6, OpTime: syncTime, CacheByt
 func (f *lasting) set(c *cluster, on bool) {
 	for _, link := range f.Cuts {
 		c.net.Cut(link[0], link[1], on)
+	}
+	for _, link := range f.LosesLarge {
+		c.net.SetFault(link[0], link[1], memnet.LosesLarge, on)
+	}
+	if f.Firewalled != 0 {
+		for _, link := range f.linksTo(f.Firewalled) {
+			c.net.SetFault(link[0], link[1], memnet.LosesDialled, on)
+		}
 	}
 	if f.Paused != 0 {
 		c.net.Pause(f.Paused, on)
@@ -186,8 +227,9 @@ func (f *lasting) set(c *cluster, on bool) {
 	}
 	for _, n := range f.SlowLink {
 		var link *memnet.SlowLink
-		if on { // the mean latency of a healthy link is 0.6 times memnet.DefaultDelay
-			link = &memnet.SlowLink{Delay: (slowFactor - 1) * memnet.DefaultDelay * 6 / 10, BytesPerSecond: 125e6 / slowFactor}
+		if on {
+			const meanDelay = memnet.DefaultDelay * 6 / 10 // of a healthy link
+			link = &memnet.SlowLink{Delay: (slowFactor - 1) * meanDelay, BytesPerSecond: 125e6 / slowFactor}
 		}
 		c.net.SetLink(n, link)
 	}
@@ -204,6 +246,15 @@ func (f *lasting) set(c *cluster, on bool) {
 func (f *lasting) hold(ctx context.Context, c *cluster, rng *rand.Rand) {
 	defer f.set(c, false)
 	f.set(c, true)
+	if f.SlowLookups {
+		c.net.SetLookupTime(lookupTime)
+		defer c.net.SetLookupTime(0)
+		for _, n := range f.all() {
+			for _, link := range f.linksFrom(n) {
+				c.net.Reset(link[0], link[1])
+			}
+		}
+	}
 	if a, b := f.Swapped[0], f.Swapped[1]; a != 0 {
 		for _, n := range f.all() {
 			c.net.Misdirect(n, a, b)

@@ -51,6 +51,20 @@ var progressMutants = map[string]struct {
 	"no-damping":        {leadersSteady, lasting{Nodes: 3, Paused: 2, Intermittent: true}},
 	"absolute-slowness": {statusTrue, lasting{Nodes: 3, SlowDisk: []int{1, 2, 3}}},
 	"never-recovers":    {leadersReturn, lasting{Nodes: 3, SlowLink: []int{3}}},
+	"keep-stalled":      {serving, lasting{Nodes: 3, LosesLarge: [][2]int{{3, 1}, {3, 2}}}},
+	"blind-return":      {leadersSteady, lasting{Nodes: 3, LosesLarge: [][2]int{{3, 1}, {3, 2}}}},
+	"inline-lookup":     {serving, lasting{Nodes: 3, SlowLookups: true}},
+	"hide-not-ready":    {reasonsAgree, lasting{Nodes: 3, Cuts: [][2]int{{1, 3}, {2, 3}}}},
+}
+
+// mistakeMutants lists the deliberate bugs that an operator's mistake exposes.
+var mistakeMutants = map[string]struct {
+	violates property
+	mistake  mistake
+}{
+	"trust-node-id":  {mistakeHarmless, mistake{id: 2, moreNodes: 2}},
+	"silent-wait":    {causeNamed, swappedAddresses},
+	"silent-refusal": {refusalLogged, swappedAddresses},
 }
 
 func init() {
@@ -67,6 +81,15 @@ func init() {
 					r.t.fail(mutant.Set(j.Scenario))
 				}
 				return r.checkProgress(m.faults)
+			}, m.violates)
+		}
+		if m, ok := mistakeMutants[j.Scenario]; ok {
+			return simulate(j.Config, func(r *run) error {
+				r.limit = 40 * time.Second
+				if j.Mutated {
+					r.t.fail(mutant.Set(j.Scenario))
+				}
+				return r.checkMistake(m.mistake)
 			}, m.violates)
 		}
 		m := mutants[j.Scenario]
@@ -90,6 +113,9 @@ func TestMutants(t *testing.T) {
 		violated[name] = m.violates
 	}
 	for name, m := range progressMutants {
+		violated[name] = m.violates
+	}
+	for name, m := range mistakeMutants {
 		violated[name] = m.violates
 	}
 	for name, want := range violated {

@@ -102,9 +102,9 @@ func loadProducerID(ctx context.Context, cl *kgo.Client) error {
 }
 
 // probeRecord returns a record that names the time at which it was made.
-func probeRecord(partition int32) *kgo.Record {
+func (r *run) probeRecord(partition int32) *kgo.Record {
 	return &kgo.Record{Topic: probeTopic(partition), Timestamp: time.Now(),
-		Value: fmt.Appendf(nil, "%d/%0400d", time.Now().UnixNano(), 0)}
+		Value: fmt.Appendf(nil, "%d/%0*d", time.Now().UnixNano(), 400+r.probePadding, 0)}
 }
 
 // probeProduce writes to one partition until ctx is done, and then waits for the last acknowledgement.
@@ -118,7 +118,7 @@ func (r *run) probeProduce(ctx context.Context, p *probe, partition int32) error
 		return err
 	}
 	for rng := r.newRand(3000 + int(partition)); sleep.For(ctx, between(rng, 0, 2*probeEvery)); {
-		began, rec := time.Now(), probeRecord(partition)
+		began, rec := time.Now(), r.probeRecord(partition)
 		if err := cl.ProduceSync(r.timeout(), rec).FirstErr(); err != nil {
 			return fmt.Errorf("%s: %w", p.name, err)
 		}
@@ -177,8 +177,8 @@ func (r *run) newcomer(ctx context.Context, node int, partitions []int32, group 
 	}
 	unread := map[int32]int64{}
 	for _, p := range partitions {
-		rec := probeRecord(p)
-		if err := cl.ProduceSync(ctx, rec).FirstErr(); err != nil {
+		rec := r.probeRecord(p)
+		if err := produceWithin(ctx, cl, rec); err != nil {
 			return fmt.Errorf("produce to partition %d: %w", p, err)
 		}
 		r.facts.ack(position{part{rec.Topic, 0}, rec.Offset}, string(rec.Value))
@@ -207,6 +207,18 @@ func (r *run) newcomer(ctx context.Context, node int, partitions []int32, group 
 		return errors.Join(fmt.Errorf("commit for group %s", group), err)
 	}
 	return nil
+}
+
+// produceWithin is like ProduceSync, which ignores ctx once an idempotent producer has sent the record.
+func produceWithin(ctx context.Context, cl *kgo.Client, rec *kgo.Record) error {
+	result := make(chan error, 1)
+	cl.Produce(ctx, rec, func(_ *kgo.Record, err error) { result <- err })
+	select {
+	case err := <-result:
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }
 
 // newFiller returns a producer that gives up at the first error.

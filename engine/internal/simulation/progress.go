@@ -8,6 +8,7 @@ import (
 	"math"
 	"net/http"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -20,6 +21,7 @@ import (
 	"dyno/engine/events"
 	"dyno/engine/ids"
 	"dyno/engine/internal/diagnosis"
+	"dyno/internal/memnet"
 	"dyno/internal/sleep"
 )
 
@@ -87,6 +89,9 @@ func (r *run) checkProgress(faults lasting) (err error) {
 	}
 	defer r.c.close()
 	r.level.Store(0)
+	if len(faults.LosesLarge) > 0 {
+		r.probePadding = 2 * memnet.SmallPacketBytes
+	}
 	r.c.diskLimits = &quietDisk
 	r.c.configs = map[string]string{"offsets.topic.num.partitions": fmt.Sprint(offsetsParts)}
 	r.c.configure = func(cfg *engine.Config) {
@@ -116,18 +121,28 @@ func (r *run) checkProgress(faults lasting) (err error) {
 
 // createTopics creates a partition with three replicas and one with a single replica for each node.
 func (p *progressRun) createTopics(cl kmsg.Requestor) error {
-	req := kmsg.NewPtrCreateTopicsRequest()
 	for i := range 2 * p.faults.Nodes {
-		nodes, assigned := []int(nil), kmsg.CreateTopicsRequestTopicReplicaAssignment{}
+		var nodes []int
 		for k := range 3 - 2*(i/p.faults.Nodes) {
 			nodes = append(nodes, (i+k)%p.faults.Nodes+1)
-			assigned.Replicas = append(assigned.Replicas, int32(nodes[k]))
 		}
 		p.replicas = append(p.replicas, nodes)
+	}
+	return p.createProbeTopics(cl, p.replicas...)
+}
+
+// createProbeTopics creates a topic for each list of replicas.
+func (r *run) createProbeTopics(cl kmsg.Requestor, replicas ...[]int) error {
+	req := kmsg.NewPtrCreateTopicsRequest()
+	for i, nodes := range replicas {
+		var assigned kmsg.CreateTopicsRequestTopicReplicaAssignment
+		for _, node := range nodes {
+			assigned.Replicas = append(assigned.Replicas, int32(node))
+		}
 		req.Topics = append(req.Topics, kmsg.CreateTopicsRequestTopic{Topic: probeTopic(int32(i)), NumPartitions: -1,
 			ReplicationFactor: -1, ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{assigned}})
 	}
-	resp, err := req.RequestWith(p.timeout(), cl)
+	resp, err := req.RequestWith(r.timeout(), cl)
 	for i := 0; err == nil && i < len(resp.Topics); i++ {
 		err = kerr.ErrorForCode(resp.Topics[i].ErrorCode)
 	}
@@ -275,7 +290,7 @@ func (p *progressRun) fill(node int) error {
 		return err
 	}
 	defer cl.Close()
-	rec := probeRecord(int32(p.faults.Nodes + node - 1))
+	rec := p.probeRecord(int32(p.faults.Nodes + node - 1))
 	rec.Value = make([]byte, 60<<10)
 	return errors.Join(errors.New("the disk is not full"), cl.ProduceSync(p.timeout(), rec).FirstErr())
 }
@@ -385,13 +400,13 @@ func (p *progressRun) checkElections(since time.Time, most int) {
 	}
 }
 
-func (p *progressRun) ready(node int) error {
-	_, err := p.request(p.timeout(), http.MethodGet, node, "/readyz")
+func (r *run) ready(node int) error {
+	_, err := r.request(r.timeout(), http.MethodGet, node, "/readyz")
 	return err
 }
 
-func (p *progressRun) health(node int) (h diagnosis.Health, err error) {
-	text, err := p.request(p.timeout(), http.MethodGet, node, "/cluster/health")
+func (r *run) health(node int) (h diagnosis.Health, err error) {
+	text, err := r.request(r.timeout(), http.MethodGet, node, "/cluster/health")
 	if err == nil {
 		err = json.Unmarshal(text, &h)
 	}
@@ -407,10 +422,14 @@ func (p *progressRun) checkStatus() {
 	for _, replicas := range p.replicas { // a node that is cut off serves only its running producers
 		refused = refused || !f.mustServe(replicas)
 	}
-	visible := f.Swapped[0] == 0 && len(f.SlowDisk) < f.Nodes && len(f.SlowLink) < f.Nodes
+	visible := !f.resetsConnections() && len(f.SlowDisk) < f.Nodes && len(f.SlowLink) < f.Nodes
 	var askers sync.WaitGroup
 	for _, node := range slices.DeleteFunc(f.all(), func(n int) bool { return n == f.Paused }) {
 		askers.Go(func() {
+			if len(f.LosesLarge) > 0 {
+				p.checkLossNamed(node)
+				return
+			}
 			current := f.connected(node)
 			err := p.ready(node)
 			p.t.expect(statusTrue, (err == nil) == current, "node %d reaches a majority: %t; /readyz: %v",
@@ -423,9 +442,23 @@ func (p *progressRun) checkStatus() {
 			p.t.expect(statusTrue, err == nil && agrees && h.Stale != current,
 				"node %d (current: %t) says %q (stale: %t), and producers are refused: %t; %v",
 				node, current, h.Summary, h.Stale, refused, errors.Join(err, problemsOf(&h)))
+			if !current {
+				p.checkReasons(node, " connect to ")
+			}
 		})
 	}
 	askers.Wait()
+}
+
+// checkLossNamed checks a node's status while links lose large messages. The large reports of other nodes may be lost
+// too, so only a node whose own messages are lost must name the cause.
+func (p *progressRun) checkLossNamed(node int) {
+	h, err := p.health(node)
+	problems := fmt.Sprint(problemsOf(&h))
+	p.t.expect(statusTrue, err == nil && h.State != "healthy", "node %d says %q: %v", node, h.Summary, err)
+	if slices.ContainsFunc(p.faults.LosesLarge, func(l [2]int) bool { return l[0] == node }) {
+		p.t.expect(causeNamed, strings.Contains(problems, "MTU"), "node %d says %q", node, problems)
+	}
 }
 
 func problemsOf(h *diagnosis.Health) (err error) {
@@ -456,16 +489,16 @@ func (p *progressRun) checkRestored() error {
 }
 
 // checkStored checks that a partition holds every acknowledged record.
-func (p *progressRun) checkStored(partition int32) error {
-	ctx, at := p.timeout(), part{probeTopic(partition), 0}
-	ends, err := p.admin.ListEndOffsets(ctx, at.topic)
+func (r *run) checkStored(partition int32) error {
+	ctx, at := r.timeout(), part{probeTopic(partition), 0}
+	ends, err := r.admin.ListEndOffsets(ctx, at.topic)
 	if err = errors.Join(err, ends.Error()); err != nil {
 		return err
 	}
 	end, _ := ends.Lookup(at.topic, 0)
-	stored, err := p.readValues(ctx, at, end.Offset)
+	stored, err := r.readValues(ctx, at, end.Offset)
 	if err == nil {
-		p.facts.compare(at, stored, math.MaxInt64)
+		r.facts.compare(at, stored, math.MaxInt64)
 	}
 	return err
 }

@@ -75,10 +75,19 @@ const (
 	leadersSteady property = "leaders-steady"
 	// After a lasting fault, the preferred replicas lead again, and the status is healthy.
 	leadersReturn property = "leaders-return"
+
+	// A node that waits or gives up names the real cause: in its log, /readyz and status, or in the error of its start.
+	causeNamed property = "cause-named"
+	// A node with a wrong id, cluster, address or certificate evicts no intact node, and no record is lost.
+	mistakeHarmless property = "mistake-harmless"
 )
 
 // The seed decides which of these properties a run checks.
 const (
+	// If /readyz fails, the node's log and status give the same reason.
+	reasonsAgree property = "reasons-agree"
+	// A node logs why it refuses another node.
+	refusalLogged property = "refusal-logged"
 	// A node that has lost its WAL rejoins, and all its replicas are rebuilt.
 	walLossSurvived property = "wal-loss-survived"
 	// A node that restarts from an older copy of its disk serves again, and all its replicas catch up.
@@ -102,7 +111,7 @@ func propertiesOf(seed uint64) []property {
 	list := []property{available, durable, ordered, identical, repaired, levelKept, balanced, holderKept, offsetsKept,
 		oneOwner, allProcessed, isolated, atomicCommit, fencing, endReached, exactlyOnce, keysKept, tombstonesKept,
 		keysStayDeleted, logStartKept, retained, compactionCompletes, shrinkSafe, syncedKept, leadersSteady,
-		leadersReturn}
+		leadersReturn, causeNamed, mistakeHarmless}
 	if rollsBack(seed) {
 		list = append(list, rollbackSurvived)
 	} else {

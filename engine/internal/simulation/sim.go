@@ -45,6 +45,8 @@ func (r *Result) String() string { return fmt.Sprintf("%08x %+v", r.Hash, r.Coun
 
 // run is the state of one simulation. Each of its goroutines has its own random number generator.
 type run struct {
+	probePadding int // bytes that each record of a probing client has beyond the usual size
+
 	cfg        Config
 	limit      time.Duration // the time limit of an operation, if it is not the default
 	t          *trace
@@ -72,7 +74,12 @@ func Simulate(cfg Config) *Result {
 	}, propertiesOf(cfg.Seed)...)
 }
 
-func (r *run) playProgress() error { return r.checkProgress(lastingOf(r.cfg.Seed, r.newRand(20))) }
+func (r *run) playProgress() error {
+	if err := r.checkProgress(lastingOf(r.cfg.Seed, r.newRand(20))); err != nil {
+		return err
+	}
+	return r.checkMistake(mistakes[r.cfg.Seed%uint64(len(mistakes))])
+}
 
 // simulate calls play with a new run, which must check each of the required properties.
 func simulate(cfg Config, play func(*run) error, required ...property) *Result {
