@@ -16,6 +16,7 @@ import (
 //
 // The refusals must fall on the topics that have filled the budget. A topic may therefore exceed the budget by a
 // reserve, minus the producers that the topic already has. A topic that is larger than the reserve stops at the budget.
+// A leader learns that a follower's budget is used up about a second or 1,024 producers late.
 
 const (
 	// producerMemoryBytes is the memory for one producer in one partition, including the unused capacity of the table.
