@@ -30,6 +30,7 @@ type agentFlags struct {
 	hosts                   []string
 	local, kubernetes, pack bool
 	name, image, account    string
+	limits                  map[string]string
 }
 
 // add registers the flags with cmd, and wraps cmd.RunE, which must already be set.
@@ -49,7 +50,10 @@ func (fl *agentFlags) add(cmd *cobra.Command) {
 	f.StringVar(&fl.name, "kubernetes-name", "dyno-"+cmd.Name(),
 		"with --kubernetes: name of the Job, Service and Secret")
 	f.StringVar(&fl.account, "kubernetes-account", "",
-		"with --kubernetes: service account of the coordinator, for kubectl in commands or for a pull secret")
+		"with --kubernetes: service account of the pods, for a pull secret or for kubectl in commands")
+	f.StringToStringVar(&fl.limits, "kubernetes-limits", nil,
+		"with --kubernetes: `resources` of the coordinator and of each agent, such as cpu=2,memory=2Gi")
+	f.Lookup("kubernetes-limits").DefValue = ""
 	f.BoolVar(&fl.pack, "pack", false, "print the result directory after the run, for dyno unpack")
 	f.Lookup("pack").Hidden = true
 	run := cmd.RunE
@@ -74,7 +78,8 @@ func (fl *agentFlags) check(cmd *cobra.Command) error {
 		}
 	}
 	for _, pair := range [][2]string{{"agents-listen", "agents-key"}, {"agents-dyno", "agents-ssh"},
-		{"kubernetes-image", "kubernetes"}, {"kubernetes-name", "kubernetes"}, {"kubernetes-account", "kubernetes"}} {
+		{"kubernetes-image", "kubernetes"}, {"kubernetes-name", "kubernetes"}, {"kubernetes-account", "kubernetes"},
+		{"kubernetes-limits", "kubernetes"}} {
 		if given(pair[0]) && !given(pair[1]) {
 			return usageError("--%s has no effect without --%s", pair[0], pair[1])
 		}

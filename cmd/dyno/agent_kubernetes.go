@@ -21,7 +21,7 @@ import (
 // job returns the Job that runs the command on Kubernetes, with its workload file and the samples, which may be nil.
 func (fl *agentFlags) job(cmd *cobra.Command, samples *loadgen.Samples) *fleet.Job {
 	job := &fleet.Job{Name: fl.name, Image: fl.image, Command: cmd.Name(), Account: fl.account, Agents: fl.count,
-		Timeout: fl.timeout, Files: map[string]string{},
+		Timeout: fl.timeout, Limits: fl.limits, Files: map[string]string{},
 		Out: cmp.Or(flagValue(cmd, "out"), cmd.Name()+"-result")}
 	if file := flagValue(cmd, "workload"); file != "" {
 		job.Files[file] = file

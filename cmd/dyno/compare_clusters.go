@@ -141,6 +141,7 @@ func (fl *clusterPairFlags) printManifest(cmd *cobra.Command, compare *compareFl
 	job.DeploysBrokers, job.ShareMachines = c.Images.A != "", c.Images.ShareMachines
 	if file := c.Images.Template; file != "" {
 		job.Files[file] = file
+		job.PodTemplate = file
 	}
 	if err := cmp.Or(job.AddLogin(c.A.TLS, c.A.SASL, fl.a.config),
 		job.AddLogin(c.B.TLS, c.B.SASL, fl.b.config)); err != nil {

@@ -49,8 +49,12 @@ type Job struct {
 	// Files lists the files and directories that the manifest contains. Each key is a path in the pod, and its value is
 	// the path on this machine.
 	Files map[string]string
-	// Account is the coordinator's service account. Without an account, the coordinator has no rights in Kubernetes.
+	// Account is the service account of all pods, which get its pull secrets. Only the coordinator gets its rights.
 	Account string
+	// Limits holds the limits of the coordinator and of each agent by resource. The pods also request these amounts.
+	Limits map[string]string
+	// PodTemplate is the path of the brokers' pod template, if there is one; see podSettings.
+	PodTemplate string
 	// MetricsPort, if set, is the port on which the coordinator serves its metrics.
 	MetricsPort int
 	// DeploysBrokers adds what the coordinator needs in order to run brokers in pods of their own. The agents then
@@ -61,6 +65,9 @@ type Job struct {
 // manifest is the input of the template.
 type manifest struct {
 	Job
+	Pod                podSettings
+	CoordinatorAccount string
+
 	Port      int
 	WorkDir   string
 	Key       string // the agents' key, with DeploysBrokers
@@ -92,9 +99,15 @@ func (j Job) Render() (yaml []byte, steps string, err error) {
 	case slices.ContainsFunc(j.Args, func(arg string) bool { return !utf8.ValidString(arg) }):
 		return nil, "", errors.New("an argument is not UTF-8 text, which Kubernetes requires")
 	}
-	m := &manifest{Job: j, Port: Port, WorkDir: workDir, Data: map[string]string{}}
+	if err := checkLimits(j.Limits); err != nil {
+		return nil, "", err
+	}
+	m := &manifest{Job: j, CoordinatorAccount: j.Account, Port: Port, WorkDir: workDir, Data: map[string]string{}}
+	if m.Pod, err = readPodSettings(j.PodTemplate); err != nil {
+		return nil, "", fmt.Errorf("failed to read the pod template %s: %w", j.PodTemplate, err)
+	}
 	if j.DeploysBrokers {
-		m.Key, m.Account = rand.Text()+rand.Text(), cmp.Or(j.Account, j.Name)
+		m.Key, m.CoordinatorAccount = rand.Text()+rand.Text(), cmp.Or(j.Account, j.Name)
 	}
 	if err := m.addInputs(); err != nil {
 		return nil, "", err
