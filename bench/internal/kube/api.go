@@ -16,7 +16,6 @@ import (
 	"os"
 	"time"
 
-	"dyno/internal/proc"
 	"dyno/internal/textfile"
 )
 
@@ -24,7 +23,8 @@ const (
 	// accountDir holds the credentials of a pod's service account.
 	accountDir     = "/var/run/secrets/kubernetes.io/serviceaccount/"
 	requestTimeout = 30 * time.Second
-	retryTimeout   = time.Minute
+	// logTimeout limits the retries for a log, which only adds detail to an error.
+	logTimeout = 20 * time.Second
 	// responseBytesMax limits a response of the API server or of a probe.
 	responseBytesMax = 64 << 20
 )
@@ -34,10 +34,12 @@ type api struct {
 	client            *http.Client
 	server, namespace string
 	token             func() ([]byte, error) // Kubernetes rotates the token
+	timeout           time.Duration          // limits the retries of one request
+	warn              func(string)
 }
 
 // ownAPI returns the client for the pod in which this process runs.
-func ownAPI() (*api, error) {
+func ownAPI(timeout time.Duration, warn func(string)) (*api, error) {
 	ca, caErr := os.ReadFile(accountDir + "ca.crt")
 	namespace, err := os.ReadFile(accountDir + "namespace")
 	if err = cmp.Or(caErr, err); err != nil {
@@ -47,27 +49,16 @@ func ownAPI() (*api, error) {
 	roots.AppendCertsFromPEM(ca)
 	return &api{client: &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}}},
 		server:    "https://" + net.JoinHostPort(os.Getenv(envServer), os.Getenv(envServerPort)),
-		namespace: string(namespace), token: func() ([]byte, error) { return os.ReadFile(accountDir + "token") }}, nil
+		namespace: string(namespace), token: func() ([]byte, error) { return os.ReadFile(accountDir + "token") },
+		timeout: max(timeout, retryTimeoutMin), warn: warn}, nil
 }
 
-// refusal is a response of the API server that a retry would not change, such as a missing right.
-type refusal struct {
-	error
-	code int
-}
-
-// change repeats a request that changes an object, until it succeeds, is refused, or has failed for retryTimeout.
-func (a *api) change(ctx context.Context, method, path string, body []byte) error {
-	for began, first := time.Now(), true; ; first = false {
+// change performs an idempotent request, with retries.
+func (a *api) change(ctx context.Context, operation, method, path string, body []byte) error {
+	return a.retry(ctx, operation, func() error {
 		_, err := a.call(ctx, method, path, body)
-		r, refused := errors.AsType[refusal](err)
-		if !first && r.code == http.StatusConflict { // an earlier attempt has created the object
-			return nil
-		}
-		if err == nil || refused || time.Since(began) > retryTimeout || proc.Sleep(ctx, time.Second) != nil {
-			return err
-		}
-	}
+		return err
+	})
 }
 
 func (a *api) call(ctx context.Context, method, path string, body []byte) ([]byte, error) {
@@ -82,7 +73,7 @@ func (a *api) call(ctx context.Context, method, path string, body []byte) ([]byt
 	return send(ctx, a.client, method, a.server+path, header, body)
 }
 
-// send performs one request. Its error contains the message of a Kubernetes Status, if the response has one.
+// send performs one request. If the response reports a failure, the error is a *statusError.
 func send(ctx context.Context, c *http.Client, method, url string, header http.Header, body []byte) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -100,24 +91,43 @@ func send(ctx context.Context, c *http.Client, method, url string, header http.H
 	if err != nil || resp.StatusCode < http.StatusMultipleChoices {
 		return text, err
 	}
-	var status struct{ Message string }
-	_ = json.Unmarshal(text, &status) // any other response is described by its code
-	err = errors.New(textfile.PrintableLine(cmp.Or(status.Message, resp.Status)))
-	if resp.StatusCode < http.StatusInternalServerError && resp.StatusCode != http.StatusTooManyRequests {
-		return nil, refusal{err, resp.StatusCode}
-	}
-	return nil, err
+	return nil, newStatusError(resp, text)
 }
 
 func (a *api) podsPath() string { return "/api/v1/namespaces/" + a.namespace + "/pods" }
 
-func (a *api) createPod(ctx context.Context, pod []byte) error {
-	return a.change(ctx, http.MethodPost, a.podsPath()+"?fieldValidation=Strict", pod)
+// createPod creates a pod exactly once, although an attempt that has failed may have taken effect.
+func (a *api) createPod(ctx context.Context, name string, manifest []byte) error {
+	attempts := 0
+	return a.retry(ctx, "create pod "+name, func() error {
+		attempts++
+		_, err := a.call(ctx, http.MethodPost, a.podsPath()+"?fieldValidation=Strict", manifest)
+		status, answered := errors.AsType[*statusError](err)
+		switch {
+		case !answered || attempts == 1:
+		case status.reason == reasonAlreadyExists:
+			return nil
+		case status.code == http.StatusForbidden: // a full quota refuses a pod before its name is checked
+			pods, listErr := a.listOnce(ctx, "fieldSelector="+url.QueryEscape("metadata.name="+name))
+			if listErr == nil && named(pods, name) != nil {
+				return nil
+			}
+		}
+		return err
+	})
 }
 
-func (a *api) listPods(ctx context.Context, selector string) ([]pod, error) {
+func (a *api) listPods(ctx context.Context, selector string) (pods []pod, err error) {
+	err = a.retry(ctx, "list pods", func() (err error) {
+		pods, err = a.listOnce(ctx, "labelSelector="+url.QueryEscape(selector))
+		return err
+	})
+	return pods, err
+}
+
+func (a *api) listOnce(ctx context.Context, query string) ([]pod, error) {
 	var list struct{ Items []pod }
-	text, err := a.call(ctx, http.MethodGet, a.podsPath()+"?labelSelector="+url.QueryEscape(selector), nil)
+	text, err := a.call(ctx, http.MethodGet, a.podsPath()+"?"+query, nil)
 	if err == nil {
 		err = json.Unmarshal(text, &list)
 	}
@@ -126,14 +136,20 @@ func (a *api) listPods(ctx context.Context, selector string) ([]pod, error) {
 
 // deletePods allows no time for a clean shutdown. A grace period of 0 would remove a pod before its processes end.
 func (a *api) deletePods(ctx context.Context, selector string) error {
-	return a.change(ctx, http.MethodDelete,
+	return a.change(ctx, "delete pods", http.MethodDelete,
 		a.podsPath()+"?gracePeriodSeconds=1&labelSelector="+url.QueryEscape(selector), nil)
 }
 
 // lastLines returns the end of a container's log as one line.
 func (a *api) lastLines(ctx context.Context, pod, container string) string {
-	text, err := a.call(ctx, http.MethodGet,
-		a.podsPath()+"/"+pod+"/log?tailLines=5&limitBytes=2000&container="+url.QueryEscape(container), nil)
+	ctx, cancel := context.WithTimeout(ctx, logTimeout)
+	defer cancel()
+	path := a.podsPath() + "/" + pod + "/log?tailLines=5&limitBytes=2000&container=" + url.QueryEscape(container)
+	var text []byte
+	err := a.retry(ctx, "read the log of pod "+pod, func() (err error) {
+		text, err = a.call(ctx, http.MethodGet, path, nil)
+		return err
+	})
 	if err != nil {
 		return "its log is not available: " + err.Error()
 	} else if text = bytes.TrimSpace(text); len(text) == 0 {
@@ -143,6 +159,6 @@ func (a *api) lastLines(ctx context.Context, pod, container string) string {
 }
 
 func (a *api) resumeJob(ctx context.Context, name string) error {
-	return a.change(ctx, http.MethodPatch, "/apis/batch/v1/namespaces/"+a.namespace+"/jobs/"+name,
+	return a.change(ctx, "resume Job "+name, http.MethodPatch, "/apis/batch/v1/namespaces/"+a.namespace+"/jobs/"+name,
 		[]byte(`{"spec": {"suspend": false}}`))
 }

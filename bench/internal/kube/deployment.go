@@ -17,10 +17,11 @@ import (
 	"dyno/internal/proc"
 )
 
-// The manifest of package fleet sets the first four variables, and Kubernetes sets the address of the API server.
+// The manifest of package fleet sets the first five variables, and Kubernetes sets the address of the API server.
 const (
 	envJob        = "DYNO_JOB"
 	envJobImage   = "DYNO_JOB_IMAGE"
+	envAccount    = "DYNO_JOB_ACCOUNT"
 	envPodName    = "DYNO_POD_NAME"
 	envPodUID     = "DYNO_POD_UID"
 	envServer     = "KUBERNETES_SERVICE_HOST"
@@ -64,7 +65,10 @@ func (c *Config) Prepare() error {
 }
 
 // job identifies the Job of the coordinator, and its pod.
-type job struct{ name, image, podName, podUID string }
+type job struct {
+	name, image, podName, podUID string
+	account                      string // the service account that the user has named for all pods, if any
+}
 
 func (j *job) subdomain() string { return j.name + "-brokers" }
 func (j *job) selector(role string) string {
@@ -89,9 +93,11 @@ type Deployment struct {
 	template *template
 	warn     func(string)
 
-	starts  int
-	brokers []watched // the pods of the latest Start
-	agents  []watched // set by StartAgents
+	starts    int
+	attempts  int // to place the pods, over all starts
+	placement placement
+	brokers   []watched // the pods of the latest Start, pair by pair
+	agents    []watched // set by StartAgents
 }
 
 // watched is a pod that must keep running.
@@ -101,12 +107,13 @@ type watched struct{ name, title string }
 // must call Close. Open returns ErrUsage unless this process is the coordinator of a manifest.
 func Open(cfg Config, warn func(string)) (_ *Deployment, err error) {
 	d := &Deployment{cfg: cfg, warn: warn, probes: &http.Client{Transport: &http.Transport{}},
-		job: job{os.Getenv(envJob), os.Getenv(envJobImage), os.Getenv(envPodName), os.Getenv(envPodUID)}}
+		job: job{os.Getenv(envJob), os.Getenv(envJobImage), os.Getenv(envPodName), os.Getenv(envPodUID),
+			os.Getenv(envAccount)}}
 	if d.job.name == "" {
 		return nil, fmt.Errorf("%w: images are compared on Kubernetes: add --agents N --kubernetes", process.ErrUsage)
 	}
 	if d.template, err = readTemplate(cfg.Template); err == nil {
-		d.api, err = ownAPI()
+		d.api, err = ownAPI(cfg.Timeout, warn)
 	}
 	return d, err
 }
@@ -124,13 +131,32 @@ func (d *Deployment) Start(ctx context.Context) (sides [2][]Broker, err error) {
 		return sides, err
 	}
 	d.starts++
-	// Each start has new host names, because DNS may still cache the old addresses.
+	deadline := d.deadline()
+	for {
+		sides, err = d.place(ctx, deadline)
+		if !errors.Is(err, errPlaceAgain) {
+			return sides, err
+		}
+		d.warn(err.Error())
+		// All pods are replaced, because the running brokers may already know a broker that must move.
+		if err := d.Stop(ctx); err != nil {
+			return sides, err
+		}
+	}
+}
+
+func (d *Deployment) deadline() time.Time { return time.Now().Add(d.cfg.Timeout) }
+
+// place creates the pods of both images, and waits until their containers run. Error: errPlaceAgain.
+func (d *Deployment) place(ctx context.Context, deadline time.Time) (sides [2][]Broker, _ error) {
+	d.attempts++
+	// Each attempt has new host names, because DNS may still cache the old addresses.
 	instances := [2]instance{{side: "a", image: d.cfg.A}, {side: "b", image: d.cfg.B}}
 	for s := range instances {
 		i := &instances[s]
 		i.cluster, sides[s] = rand.Text()[:22], make([]Broker, d.cfg.Nodes) // Kafka wants an id of 22 characters
 		for n := range d.cfg.Nodes {
-			i.hosts = append(i.hosts, fmt.Sprintf("%s%d-%d.%s", i.side, n+1, d.starts, d.job.subdomain()))
+			i.hosts = append(i.hosts, fmt.Sprintf("%s%d-%d.%s", i.side, n+1, d.attempts, d.job.subdomain()))
 		}
 	}
 	for n := range d.cfg.Nodes {
@@ -139,17 +165,19 @@ func (d *Deployment) Start(ctx context.Context) (sides [2][]Broker, err error) {
 			i := &instances[s]
 			i.node = n + 1
 			w := watched{d.job.name + "-" + i.name(), fmt.Sprintf("broker %d of %c (%s)", i.node, 'A'+s, i.image)}
-			if err := d.api.createPod(ctx, d.template.render(&d.job, i, d.cfg.ShareMachines)); err != nil {
-				return sides, fmt.Errorf("failed to create the pod of %s: %w", w.title, err)
+			manifest := d.template.render(&d.job, i, d.cfg.ShareMachines, d.placement.crowded)
+			if err := d.api.createPod(ctx, w.name, manifest); err != nil {
+				return sides, fmt.Errorf("failed to create the pod of %s: %w%s", w.title, err, remedyFor(err.Error()))
 			}
 			d.brokers, sides[s][n] = append(d.brokers, w), Broker{Address: i.hosts[n] + ":" + kafkaPort, pod: w.name}
 		}
 	}
-	pods, err := d.await(ctx, roleBroker, d.brokersRun)
+	pods, err := d.await(ctx, roleBroker, deadline, d.brokersRun)
 	for n := 0; err == nil && n < d.cfg.Nodes; n++ {
 		for _, side := range sides {
 			p := named(pods, side[n].pod)
-			side[n].Machine, side[n].Digest, side[n].ip = p.Spec.NodeName, p.digest(d.template.broker), p.Status.PodIP
+			side[n].Machine, side[n].ip = p.Spec.NodeName, p.Status.PodIP
+			side[n].Digest = p.digest(d.template.broker.Name)
 		}
 		if a, b := sides[0][n].Machine, sides[1][n].Machine; a != b {
 			err = fmt.Errorf("broker %d runs on machine %s for A, but on %s for B", n+1, a, b)
@@ -175,7 +203,11 @@ func (d *Deployment) brokersRun(ctx context.Context, pods []pod) (w waiting, err
 			w.consider(b.title, p)
 		}
 	}
-	return w, nil
+	var pairs [][2]*pod
+	for pair := range slices.Chunk(d.brokers, 2) {
+		pairs = append(pairs, [2]*pod{named(pods, pair[0].name), named(pods, pair[1].name)})
+	}
+	return w, d.placement.review(pairs, time.Now())
 }
 
 // StartAgents starts the agents' pods, and waits until the given number of them run. It returns the machine of each
@@ -184,7 +216,7 @@ func (d *Deployment) StartAgents(ctx context.Context, count int) (machines map[s
 	if err := d.api.resumeJob(ctx, d.job.name+"-agent"); err != nil {
 		return nil, fmt.Errorf("failed to start the agents: %w", err)
 	}
-	_, err = d.await(ctx, roleAgent, func(_ context.Context, pods []pod) (w waiting, _ error) {
+	_, err = d.await(ctx, roleAgent, d.deadline(), func(_ context.Context, pods []pod) (w waiting, _ error) {
 		machines, d.agents = map[string]string{}, nil
 		for i := range pods {
 			p := &pods[i]
@@ -198,6 +230,9 @@ func (d *Deployment) StartAgents(ctx context.Context, count int) (machines map[s
 			return waiting{}, nil
 		}
 		w.state = fmt.Sprintf("%d of %d agents run", len(machines), count)
+		if len(pods) < count { // only the Job's events have the refusal of a quota or of a policy
+			w.state += fmt.Sprintf("; kubectl describe job %s-agent says why pods are missing", d.job.name)
+		}
 		return w, nil
 	})
 	return machines, err
@@ -208,7 +243,7 @@ func (d *Deployment) Stop(ctx context.Context) error {
 	d.brokers = nil
 	err := d.api.deletePods(ctx, d.job.selector(roleBroker))
 	if err == nil {
-		_, err = d.await(ctx, roleBroker, func(_ context.Context, pods []pod) (w waiting, _ error) {
+		_, err = d.await(ctx, roleBroker, d.deadline(), func(_ context.Context, pods []pod) (w waiting, _ error) {
 			if len(pods) > 0 {
 				w.state = "pod " + pods[0].Metadata.Name + " still exists"
 			}
@@ -221,11 +256,14 @@ func (d *Deployment) Stop(ctx context.Context) error {
 	return nil
 }
 
-// Check returns an error that says why a broker or an agent has ended, if one has. An API server that does not answer
-// is no such error, because the pods run without it.
+// Check returns an error that says why a broker or an agent has ended, if one has. An API server that keeps failing
+// causes only a warning, because the pods run without it.
 func (d *Deployment) Check(ctx context.Context) error {
 	pods, err := d.api.listPods(ctx, labelJob+"="+d.job.name)
 	if err != nil {
+		if ctx.Err() == nil {
+			d.warn("failed to check that all pods still run: " + err.Error())
+		}
 		return nil
 	}
 	return d.lost(ctx, pods, slices.Concat(d.brokers, d.agents))
@@ -240,7 +278,7 @@ func (d *Deployment) lost(ctx context.Context, pods []pod, all []watched) error 
 		if why, container := p.failure(); container != "" {
 			return fmt.Errorf("%s %s; %s", w.title, why, d.api.lastLines(ctx, w.name, container))
 		} else if why != "" {
-			return fmt.Errorf("%s %s", w.title, why)
+			return fmt.Errorf("%s %s%s", w.title, why, remedyFor(why))
 		}
 	}
 	return nil
@@ -259,18 +297,17 @@ func (w *waiting) consider(title string, p *pod) {
 	}
 }
 
-// await lists the pods of a role until the condition holds or fails, for at most Config.Timeout.
-func (d *Deployment) await(ctx context.Context, role string,
+// await lists the pods of a role until the condition holds or fails, or until the deadline.
+func (d *Deployment) await(ctx context.Context, role string, deadline time.Time,
 	condition func(context.Context, []pod) (waiting, error)) ([]pod, error) {
 	said := map[string]bool{}
-	for deadline := time.Now().Add(d.cfg.Timeout); ; {
-		var w waiting
+	for {
 		pods, err := d.api.listPods(ctx, d.job.selector(role))
-		if _, refused := errors.AsType[refusal](err); refused {
+		if err != nil {
 			return nil, err
-		} else if err != nil {
-			w.obstacle = "the API server does not answer: " + err.Error()
-		} else if w, err = condition(ctx, pods); err != nil || w == (waiting{}) {
+		}
+		w, err := condition(ctx, pods)
+		if err != nil || w == (waiting{}) {
 			return pods, err
 		}
 		if ctx.Err() == nil && time.Now().After(deadline) {
@@ -287,9 +324,16 @@ func (d *Deployment) await(ctx context.Context, role string,
 }
 
 func (d *Deployment) explain(w waiting) string {
-	if strings.Contains(w.obstacle, "has no machine") && !d.cfg.ShareMachines {
-		return fmt.Sprintf("%s; the comparison needs %d machines, one for each node and one for the agents, "+
-			"or --share-machines for a trial", w.obstacle, d.cfg.Nodes+1)
+	text := cmp.Or(w.obstacle, w.state)
+	if !strings.Contains(text, "has no machine") {
+		return text + remedyFor(text)
 	}
-	return cmp.Or(w.obstacle, w.state)
+	if !d.cfg.ShareMachines {
+		text += fmt.Sprintf("; the comparison needs %d machines, one for each node and one for the agents, "+
+			"or --share-machines for a trial", d.cfg.Nodes+1)
+	}
+	if len(d.placement.crowded) > 0 {
+		text += "; " + d.placement.describe()
+	}
+	return text + "; a node's machine needs room for two brokers"
 }

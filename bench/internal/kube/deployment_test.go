@@ -29,32 +29,52 @@ type manifest struct {
 		OwnerReferences []struct{ UID string }
 	}
 	Spec struct {
-		Affinity map[string]struct {
-			Terms []struct {
-				LabelSelector struct {
-					MatchLabels      map[string]string
-					MatchExpressions []struct {
-						Key, Operator string
-						Values        []string
-					}
-				}
-			} `json:"requiredDuringSchedulingIgnoredDuringExecution"`
+		ServiceAccountName           string
+		AutomountServiceAccountToken *bool
+		Affinity                     struct {
+			PodAffinity, PodAntiAffinity podRule
+			NodeAffinity                 struct {
+				Required struct {
+					NodeSelectorTerms []struct{ MatchExpressions, MatchFields requirements }
+				} `json:"requiredDuringSchedulingIgnoredDuringExecution"`
+			}
 		}
 		InitContainers, Containers []struct {
-			Name, Image string
-			Env         []struct{ Name, Value string }
+			Name, Image     string
+			Env             []struct{ Name, Value string }
+			SecurityContext object
+			Resources       struct{ Requests, Limits map[string]string }
 		}
 	}
 }
 
-// selects evaluates a pod's rule of affinity as Kubernetes does.
-func (m *manifest) selects(rule string, labels map[string]string) bool {
-	for _, term := range m.Spec.Affinity[rule].Terms {
-		all := term.LabelSelector.MatchLabels[labelJob] == labels[labelJob]
-		for _, e := range term.LabelSelector.MatchExpressions {
-			all = all && slices.Contains(e.Values, labels[e.Key]) == (e.Operator == "In")
+type requirements []struct {
+	Key, Operator string
+	Values        []string
+}
+
+func (all requirements) match(labels map[string]string) bool {
+	for _, r := range all {
+		if slices.Contains(r.Values, labels[r.Key]) != (r.Operator == "In") {
+			return false
 		}
-		if all {
+	}
+	return true
+}
+
+type podRule struct {
+	Terms []struct {
+		LabelSelector struct {
+			MatchLabels      map[string]string
+			MatchExpressions requirements
+		}
+	} `json:"requiredDuringSchedulingIgnoredDuringExecution"`
+}
+
+// selects evaluates a pod's rule of affinity as Kubernetes does.
+func (r podRule) selects(labels map[string]string) bool {
+	for _, term := range r.Terms {
+		if s := term.LabelSelector; s.MatchLabels[labelJob] == labels[labelJob] && s.MatchExpressions.match(labels) {
 			return true
 		}
 	}
@@ -63,11 +83,14 @@ func (m *manifest) selects(rule string, labels map[string]string) bool {
 
 // fakeAPI is an API server in memory.
 type fakeAPI struct {
-	pods    []manifest
-	status  map[string]string // by a part of a pod's name; the default is runningStatus
-	refused string            // a method that the account may not use
-	busy    int               // the number of further requests that take effect, but end in a timeout
-	said    []string
+	pods      []manifest
+	status    map[string]string // by a part of a pod's name; the default is runningStatus
+	refused   string            // a method that the account may not use
+	busy      int               // the number of further requests that take effect, but end in a timeout
+	said      []string
+	quota     int            // the number of pods that may exist, or 0
+	resumed   bool           // whether the agents' Job runs
+	scheduler *fakeScheduler // without a scheduler, node N runs on machine mN
 }
 
 func (f *fakeAPI) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -75,13 +98,15 @@ func (f *fakeAPI) RoundTrip(r *http.Request) (*http.Response, error) {
 	switch {
 	case r.Method == f.refused:
 		http.Error(w, `{"message": "pods is forbidden"}`, http.StatusForbidden)
+	case r.Method == http.MethodPost && f.quota > 0 && len(f.pods) >= f.quota:
+		http.Error(w, `{"message": "exceeded quota: team"}`, http.StatusForbidden)
 	case r.Method == http.MethodPost:
 		var pod manifest
 		if err := json.NewDecoder(r.Body).Decode(&pod); err != nil {
 			return nil, err
 		}
 		if slices.ContainsFunc(f.pods, func(p manifest) bool { return p.Metadata.Name == pod.Metadata.Name }) {
-			w.WriteHeader(http.StatusConflict)
+			http.Error(w, `{"reason": "AlreadyExists"}`, http.StatusConflict)
 		} else if f.pods = append(f.pods, pod); f.busy > 0 {
 			f.busy--
 			w.WriteHeader(http.StatusGatewayTimeout)
@@ -90,23 +115,36 @@ func (f *fakeAPI) RoundTrip(r *http.Request) (*http.Response, error) {
 		f.pods = nil
 	case strings.HasSuffix(r.URL.Path, "/log"):
 		fmt.Fprint(w, "panic: \x1b[2Jboom\n")
+	case r.Method == http.MethodPatch:
+		f.resumed = true
 	default:
-		f.list(w)
+		f.list(w, r.URL.Query().Get("labelSelector"))
 	}
 	return w.Result(), nil
 }
 
-func (f *fakeAPI) list(w io.Writer) {
+func (f *fakeAPI) list(w io.Writer, selector string) {
 	var items []string
-	for _, p := range f.pods {
-		status := runningStatus
+	if f.resumed && !strings.HasSuffix(selector, roleBroker) {
+		items = append(items, `{"metadata": {"name": "j-agent"}, "spec": {"hostname": "agent-0", "nodeName": "m0"},
+			"status": `+runningStatus+`}`)
+	}
+	brokers := f.pods
+	if strings.HasSuffix(selector, roleAgent) {
+		brokers = nil
+	}
+	for _, p := range brokers {
+		machine, status := "m"+p.Metadata.Labels[labelNode], runningStatus
+		if f.scheduler != nil {
+			machine, status = f.scheduler.schedule(p, f.pods)
+		}
 		for part, own := range f.status {
 			if strings.Contains(p.Metadata.Name, part) {
 				status = own
 			}
 		}
-		items = append(items, fmt.Sprintf(`{"metadata": {"name": %q}, "spec": {"nodeName": "m%s"}, "status": %s}`,
-			p.Metadata.Name, p.Metadata.Labels[labelNode], status))
+		items = append(items, fmt.Sprintf(`{"metadata": {"name": %q}, "spec": {"nodeName": %q}, "status": %s}`,
+			p.Metadata.Name, machine, status))
 	}
 	fmt.Fprintf(w, `{"items": [%s]}`, strings.Join(items, ","))
 }
@@ -118,9 +156,10 @@ func (f *fakeAPI) deployment(t *testing.T, cfg Config) *Deployment {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &Deployment{cfg: cfg, job: job{"j", "lab", "j-1", "uid"}, template: template,
-		warn: func(text string) { f.said = append(f.said, text) },
-		api:  &api{&http.Client{Transport: f}, "http://api.invalid", "ns", func() ([]byte, error) { return nil, nil }}}
+	warn := func(text string) { f.said = append(f.said, text) }
+	return &Deployment{cfg: cfg, job: job{name: "j", image: "lab", podName: "j-1", podUID: "uid"}, template: template,
+		warn: warn, api: &api{client: &http.Client{Transport: f}, server: "http://api.invalid", namespace: "ns",
+			token: func() ([]byte, error) { return nil, nil }, timeout: cfg.Timeout, warn: warn}}
 }
 
 func TestPlacement(t *testing.T) {
@@ -139,15 +178,16 @@ func TestPlacement(t *testing.T) {
 				c[1].Image != "lab" || p.Metadata.OwnerReferences[0].UID != "uid" {
 				t.Errorf("wrong images or owner: %+v", p)
 			}
+			near, apart := p.Spec.Affinity.PodAffinity, p.Spec.Affinity.PodAntiAffinity
 			for _, other := range f.pods {
 				labels := other.Metadata.Labels
 				twin := labels[labelNode] == p.Metadata.Labels[labelNode]
-				if p.selects("podAffinity", labels) != twin || p.selects("podAntiAffinity", labels) == (twin || share) {
+				if near.selects(labels) != twin || apart.selects(labels) == (twin || share) {
 					t.Errorf("pod %s has the wrong affinity to %s", p.Metadata.Name, other.Metadata.Name)
 				}
 			}
-			if p.selects("podAntiAffinity", map[string]string{labelJob: "j", labelRole: roleAgent}) == share ||
-				p.selects("podAntiAffinity", map[string]string{labelJob: "j", labelRole: "dyno-coordinator"}) {
+			if apart.selects(map[string]string{labelJob: "j", labelRole: roleAgent}) == share ||
+				apart.selects(map[string]string{labelJob: "j", labelRole: "dyno-coordinator"}) {
 				t.Errorf("pod %s has the wrong affinity to the agents or the coordinator", p.Metadata.Name)
 			}
 		}
@@ -171,6 +211,12 @@ func TestStartFails(t *testing.T) {
 			status: `{"conditions": [{"type": "PodScheduled", "status": "False", "message": "0/2 nodes"}]}`},
 		"broker 2 of B (new) was ended by its machine (Evicted: low on disk)": {
 			status: `{"phase": "Failed", "reason": "Evicted", "message": "low on disk"}`},
+		"1Gi); raise the ephemeral-storage of a broker with --pod-template": {status: `{"phase": "Failed",
+			"reason": "Evicted",
+			"message": "Pod ephemeral local storage usage exceeds the total limit of containers 1Gi"}`},
+		"pull secret with --kubernetes-account": {after: timeout,
+			status: state(`{"waiting": {"reason": "ImagePullBackOff"}}`)},
+
 		"broker 2 of B (new) is still starting":                 {status: `{}`, after: timeout},
 		"failed to create the pod of broker 1 of B (new): pods": {status: `{}`, refused: http.MethodPost},
 		"failed to delete the brokers' pods: pods is forbidden": {status: `{}`, refused: http.MethodGet},
@@ -216,18 +262,20 @@ func TestCheckNamesTheLostPod(t *testing.T) {
 	}
 }
 
-func TestTemplates(t *testing.T) {
-	write := func(text string) string {
-		path := filepath.Join(t.TempDir(), "pod.yaml")
-		if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
-			t.Fatal(err)
-		}
-		return path
+func writeTemplate(t *testing.T, text string) string {
+	path := filepath.Join(t.TempDir(), "pod.yaml")
+	if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
+		t.Fatal(err)
 	}
+	return path
+}
+
+func TestTemplates(t *testing.T) {
 	const own = "# comment\n---\nkind: Pod\nmetadata: {labels: {team: x, dyno-load: other}}\nspec:\n  containers:\n" +
 		"  - {name: proxy, image: envoy}\n  - {name: broker, env: [{name: ID, value: $(DYNO_NODE)}]}\n"
 	f := new(fakeAPI)
-	if _, err := f.deployment(t, Config{Template: write(own + "---\n"), Nodes: 2}).Start(t.Context()); err != nil {
+	path := writeTemplate(t, own+"---\n")
+	if _, err := f.deployment(t, Config{Template: path, Nodes: 2}).Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	p := f.pods[0]
@@ -248,7 +296,7 @@ func TestTemplates(t *testing.T) {
 		"{kind: Pod, spec: {containers: [{name: a, env: b}]}}":   "env is not a list",
 		"{kind: Pod, spec: {containers: a}}":                     "invalid spec",
 	} {
-		cfg := Config{A: "a", B: "b", Template: write(text)}
+		cfg := Config{A: "a", B: "b", Template: writeTemplate(t, text)}
 		if err := cfg.Prepare(); !errors.Is(err, process.ErrUsage) || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: got %v, want %q", text, err, want)
 		}

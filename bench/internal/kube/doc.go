@@ -7,5 +7,5 @@
 //
 // The package uses five requests of the Kubernetes API. The official client would more than double the size of dyno.
 //
-// Read next: deployment.go, then template.go.
+// Read next: deployment.go, then template.go and placement.go.
 package kube

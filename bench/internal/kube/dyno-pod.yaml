@@ -21,7 +21,8 @@ spec:
     - name: broker
       command: [dyno, serve, --data, /data/node, --peers, $(DYNO_PEERS), --raft, "[$(DYNO_IP)]:9192",
         --kafka, "[$(DYNO_IP)]:9092", --advertised-kafka, "$(DYNO_HOST):9092"]
-      # There is no CPU limit, because throttling would count as latency.
+      # There is no CPU limit, because throttling would count as latency. The emptyDir counts as ephemeral-storage,
+      # which GKE Autopilot limits to 1 GiB unless you request more.
       resources:
         requests: {cpu: 100m, memory: 256Mi}
       securityContext: *restricted

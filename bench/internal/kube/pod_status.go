@@ -15,6 +15,7 @@ type pod struct {
 	Spec     struct{ NodeName, Hostname string }
 	Status   struct {
 		Phase, Reason, Message, PodIP            string
+		NominatedNodeName                        string
 		Conditions                               []struct{ Type, Status, Reason, Message string }
 		InitContainerStatuses, ContainerStatuses []containerStatus
 	}
@@ -90,6 +91,16 @@ func (p *pod) obstacle() string {
 		}
 	}
 	return ""
+}
+
+// unschedulable reports whether the scheduler has found no machine for the pod, and is not making room on one either.
+func (p *pod) unschedulable() bool {
+	for _, c := range p.Status.Conditions {
+		if c.Type == "PodScheduled" && c.Reason == "Unschedulable" {
+			return p.Spec.NodeName == "" && p.Status.NominatedNodeName == ""
+		}
+	}
+	return false
 }
 
 // digest identifies the image that the named container runs.

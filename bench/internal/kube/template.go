@@ -52,10 +52,22 @@ type template struct {
 
 	known struct { // the fields of Spec that render extends
 		InitContainers, Containers []object
-		Affinity                   object
-		SecurityContext            struct{ RunAsUser *int }
+		Affinity                   struct{ NodeAffinity object }
 	}
-	broker string // the name of the container that runs the image under test
+	machines nodeSelector // the required part of the node affinity
+	broker   struct {     // the container that runs the image under test
+		Name            string
+		SecurityContext object
+		Resources       struct{ Limits object }
+	}
+}
+
+// requiredRules is the key of the rules of an affinity that the scheduler must obey.
+const requiredRules = "requiredDuringSchedulingIgnoredDuringExecution"
+
+// nodeSelector matches a machine that meets all requirements of at least one term.
+type nodeSelector struct {
+	Terms []map[string][]object `json:"nodeSelectorTerms"`
 }
 
 var secondDocument = regexp.MustCompile(`(?s)(^|\n)[ \t]*[^#\s-].*\n---.*\n[ \t]*[^#\s-]`)
@@ -88,8 +100,14 @@ func readTemplate(path string) (t *template, err error) {
 		}
 	}
 	at := slices.IndexFunc(t.known.Containers, func(c object) bool { return c["image"] == nil })
-	if at < 0 || json.Unmarshal(t.known.Containers[at]["name"], &t.broker) != nil {
+	if at < 0 || t.known.Containers[at]["name"] == nil {
 		return nil, errors.New("want a container with a name but without the key image, which gets the compared images")
+	}
+	if err := json.Unmarshal(encode(t.known.Containers[at]), &t.broker); err != nil {
+		return nil, fmt.Errorf("invalid container of the broker: %w", err)
+	}
+	if err := json.Unmarshal(encode(t.known.Affinity.NodeAffinity[requiredRules]), &t.machines); err != nil {
+		return nil, fmt.Errorf("invalid nodeAffinity: %w", err)
 	}
 	return t, nil
 }
@@ -135,22 +153,26 @@ func (i *instance) complete(containers []object) (all []object) {
 	return all
 }
 
-// render returns the manifest of a broker's pod.
-func (t *template) render(j *job, i *instance, shareMachines bool) []byte {
+// render returns the manifest of a broker's pod, which avoids the crowded machines.
+func (t *template) render(j *job, i *instance, shareMachines bool, crowded []string) []byte {
 	// A service mesh would add its proxy to the measurements, and an autoscaler would evict pods that request little.
-	labels := map[string]string{"sidecar.istio.io/inject": "false"}
+	labels := map[string]string{"sidecar.istio.io/inject": "false", "istio.io/dataplane-mode": "none"}
 	annotations := map[string]string{"linkerd.io/inject": "disabled", "karpenter.sh/do-not-disrupt": "true",
 		"cluster-autoscaler.kubernetes.io/safe-to-evict": "false"}
 	maps.Copy(annotations, t.Metadata.Annotations)
 	maps.Copy(labels, t.Metadata.Labels)
 	labels[labelJob], labels[labelRole], labels[labelNode] = j.name, roleBroker, strconv.Itoa(i.node)
 	spec := object{"automountServiceAccountToken": encode(false), "enableServiceLinks": encode(false)}
+	if j.account != "" {
+		spec["serviceAccountName"] = encode(j.account)
+	}
 	maps.Copy(spec, t.Spec)
 	maps.Copy(spec, object{"hostname": encode(i.name()), "subdomain": encode(j.subdomain()),
 		"restartPolicy": encode("Never"), "shareProcessNamespace": encode(true),
-		"terminationGracePeriodSeconds": encode(1), "affinity": encode(t.affinity(j.name, i.node, shareMachines)),
-		"initContainers": encode(i.complete(t.known.InitContainers)),
-		"containers":     encode(append(i.complete(t.known.Containers), t.probe(j.image)))})
+		"terminationGracePeriodSeconds": encode(1),
+		"affinity":                      encode(t.affinity(j.name, i.node, shareMachines, crowded)),
+		"initContainers":                encode(i.complete(t.known.InitContainers)),
+		"containers":                    encode(append(i.complete(t.known.Containers), t.probe(j.image)))})
 	owner := map[string]string{"apiVersion": "v1", "kind": "Pod", "name": j.podName, "uid": j.podUID}
 	return encode(object{"apiVersion": encode("v1"), "kind": encode("Pod"), "spec": encode(spec),
 		"metadata": encode(object{"name": encode(j.name + "-" + i.name()), "labels": encode(labels),
@@ -159,7 +181,7 @@ func (t *template) render(j *job, i *instance, shareMachines bool) []byte {
 
 // affinity puts the same node of both images on one machine. Unless machines are shared, it keeps all other brokers
 // and the agents away from that machine. Only the agents have no node label.
-func (t *template) affinity(job string, node int, shareMachines bool) object {
+func (t *template) affinity(job string, node int, shareMachines bool, crowded []string) object {
 	term := func(operator string) json.RawMessage {
 		return fmt.Appendf(nil, `{"requiredDuringSchedulingIgnoredDuringExecution": [{
 			"topologyKey": "kubernetes.io/hostname", "labelSelector": {"matchLabels": {%q: %s}, "matchExpressions": [
@@ -170,21 +192,66 @@ func (t *template) affinity(job string, node int, shareMachines bool) object {
 	if !shareMachines {
 		rules["podAntiAffinity"] = term("NotIn")
 	}
-	if own := t.known.Affinity["nodeAffinity"]; own != nil {
-		rules["nodeAffinity"] = own
+	if machines := t.nodeAffinity(crowded); machines != nil {
+		rules["nodeAffinity"] = encode(machines)
 	}
 	return rules
 }
 
-// probe returns the container that runs ServeProbe. Only a process of the broker's user can read the broker's commit.
-func (t *template) probe(image string) object {
-	user := 1000
-	if own := t.known.SecurityContext.RunAsUser; own != nil {
-		user = *own
+// nodeAffinity returns the node affinity of the template, narrowed so that it excludes the given machines.
+func (t *template) nodeAffinity(excluded []string) object {
+	if len(excluded) == 0 {
+		return t.known.Affinity.NodeAffinity
 	}
+	var exclusions []object
+	for _, name := range excluded { // a requirement on a field takes only one value
+		exclusions = append(exclusions,
+			object{"key": encode("metadata.name"), "operator": encode("NotIn"), "values": encode([]string{name})})
+	}
+	terms := make([]map[string][]object, max(1, len(t.machines.Terms)))
+	copy(terms, t.machines.Terms)
+	for i, own := range terms {
+		terms[i] = map[string][]object{"matchExpressions": own["matchExpressions"],
+			"matchFields": slices.Concat(own["matchFields"], exclusions)}
+	}
+	rules := object{}
+	maps.Copy(rules, t.known.Affinity.NodeAffinity)
+	rules[requiredRules] = encode(nodeSelector{terms})
+	return rules
+}
+
+// probe returns the container that runs ServeProbe.
+func (t *template) probe(image string) object {
 	return object{"name": encode(probeContainer), "image": encode(image), "env": encode([]object{ownIP}),
 		"command":   encode([]string{"dyno", "bench", "probe"}),
-		"resources": json.RawMessage(`{"requests": {"cpu": "10m", "memory": "32Mi"}}`),
-		"securityContext": fmt.Appendf(nil, `{"runAsUser": %d, "allowPrivilegeEscalation": false,
-			"readOnlyRootFilesystem": true, "capabilities": {"drop": ["ALL"]}}`, user)}
+		"resources": encode(t.probeResources()), "securityContext": encode(t.probeSecurity())}
+}
+
+// probeLimits are high enough that the probe is not throttled while it answers a request.
+var probeLimits = map[string]string{"cpu": "200m", "memory": "128Mi", "ephemeral-storage": "16Mi"}
+
+// probeResources limits each resource that is limited for the broker, and requests that limit. A Guaranteed pod then
+// stays Guaranteed, and a quota on limits admits it.
+func (t *template) probeResources() object {
+	requests := map[string]string{"cpu": "10m", "memory": "32Mi"}
+	limits := map[string]string{}
+	for resource, limit := range probeLimits {
+		if t.broker.Resources.Limits[resource] != nil {
+			requests[resource], limits[resource] = limit, limit
+		}
+	}
+	return object{"requests": encode(requests), "limits": encode(limits)}
+}
+
+// probeSecurity gives the probe the broker's identity, which the cluster admits, and which may read the broker's
+// commit. Both containers inherit the settings of the pod.
+func (t *template) probeSecurity() object {
+	security := object{"allowPrivilegeEscalation": encode(false), "readOnlyRootFilesystem": encode(true),
+		"capabilities": json.RawMessage(`{"drop": ["ALL"]}`)}
+	for _, key := range []string{"runAsUser", "runAsGroup", "runAsNonRoot", "seLinuxOptions", "seccompProfile"} {
+		if own := t.broker.SecurityContext[key]; own != nil {
+			security[key] = own
+		}
+	}
+	return security
 }
