@@ -139,3 +139,18 @@ func TestEveryPartRuns(t *testing.T) {
 		}
 	}
 }
+
+// A merge queue waits for each required check, but starts only the workflows that list its event.
+func TestChecksRunInAMergeQueue(t *testing.T) {
+	atRoot(t)
+	names, err := filepath.Glob(".github/workflows/*.yml")
+	if err != nil || len(names) == 0 {
+		t.Fatalf("found no workflow: %v", err)
+	}
+	for _, name := range names {
+		text := read(t, name)
+		if strings.Contains(text, "\n  pull_request:") && !strings.Contains(text, "\n  merge_group:") {
+			t.Errorf("%s checks pull requests, but lacks the event merge_group", name)
+		}
+	}
+}

@@ -58,7 +58,7 @@ func forkPullRequest(t *testing.T, source Source) *gittest.Repo {
 
 // runWorkflow runs the steps as GitHub does for a fork, without repository variables. It returns their output and the
 // job summary.
-func runWorkflow(t *testing.T, r *gittest.Repo, code string) (output string, err error) {
+func runWorkflow(t *testing.T, r *gittest.Repo, event, code string) (output string, err error) {
 	read := func(dir, name string) string {
 		text, _ := os.ReadFile(filepath.Join(dir, name)) // a missing file is empty
 		return strings.TrimSpace(string(text))
@@ -68,6 +68,7 @@ func runWorkflow(t *testing.T, r *gittest.Repo, code string) (output string, err
 		Env, With map[string]string
 	}
 	var flow struct {
+		On   map[string]struct{}
 		Env  map[string]string
 		Jobs map[string]struct{ Steps []step }
 	}
@@ -77,8 +78,14 @@ func runWorkflow(t *testing.T, r *gittest.Repo, code string) (output string, err
 	temp := t.TempDir()
 	env := []string{"CODE=" + code, "GIT_CONFIG_NOSYSTEM=1", "RUNNER_TEMP=" + temp + "/with space",
 		"GITHUB_PATH=" + temp + "/path", "GITHUB_STEP_SUMMARY=" + temp + "/summary"}
-	values := map[string]string{"github.event.pull_request.base.sha": "target",
-		"github.event.pull_request.head.sha": "change"}
+	if _, starts := flow.On[event]; !starts {
+		t.Fatalf("the event %s does not start the workflow", event)
+	}
+	values := map[string]map[string]string{
+		"pull_request": {"github.event.pull_request.base.sha": "target",
+			"github.event.pull_request.head.sha": "change"},
+		"merge_group": {"github.event.merge_group.base_sha": "target", "github.event.merge_group.head_sha": "change"},
+	}[event]
 	for name, value := range flow.Env {
 		env, values["env."+name] = append(env, name+"="+value), value
 	}
@@ -133,7 +140,7 @@ func TestWorkflowInstallsDyno(t *testing.T) {
 			if _, err := exec.LookPath("curl"); err != nil && source.Archive != "" {
 				t.Skip("curl is not installed")
 			}
-			out, err := runWorkflow(t, forkPullRequest(t, source), "0")
+			out, err := runWorkflow(t, forkPullRequest(t, source), "pull_request", "0")
 			if !strings.Contains(out, want) || (err == nil) != strings.HasPrefix(want, "toy") {
 				t.Errorf("%+v: %v\n%s", source, err, out)
 			}
@@ -150,10 +157,18 @@ func TestWorkflowReportsTheVerdict(t *testing.T) {
 		"3":     "::warning title=dyno UNMEASURABLE",
 		"panic": "::error title=dyno::the gate could not run",
 	} {
-		out, err := runWorkflow(t, r, code)
+		out, err := runWorkflow(t, r, "pull_request", code)
 		if !strings.Contains(out, want) || (err != nil) != strings.HasPrefix(want, "::error") {
 			t.Errorf("exit code %s: %v\n%s", code, err, out)
 		}
+	}
+}
+
+func TestWorkflowRunsInAMergeQueue(t *testing.T) {
+	r := forkPullRequest(t, Source{Git: "file://" + toyDynoRepo(t).Dir})
+	want := "gate --base " + r.Git("rev-parse", "forked") + " --head change "
+	if out, err := runWorkflow(t, r, "merge_group", "0"); err != nil || !strings.Contains(out, want) {
+		t.Errorf("want %q: %v\n%s", want, err, out)
 	}
 }
 

@@ -14,12 +14,13 @@ env:
 
 on:
   pull_request:
+  merge_group:
 
 permissions:
   contents: read
 
 concurrency:
-  group: dyno-${{ github.event.pull_request.number }}
+  group: dyno-${{ github.event.pull_request.number || github.sha }}
   cancel-in-progress: true
 
 jobs:
@@ -64,8 +65,8 @@ jobs:
 
       - name: gate
         env:
-          TARGET: ${{ github.event.pull_request.base.sha }}
-          CHANGE: ${{ github.event.pull_request.head.sha }}
+          TARGET: ${{ github.event.pull_request.base.sha || github.event.merge_group.base_sha }}
+          CHANGE: ${{ github.event.pull_request.head.sha || github.event.merge_group.head_sha }}
         run: |
           results="$RUNNER_TEMP/dyno-results"
           base=$(git merge-base "$TARGET" "$CHANGE") || true # the gate reports a missing merge base
