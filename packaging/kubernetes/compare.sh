@@ -6,7 +6,7 @@ set -euo pipefail
 cd "$(dirname "$0")/../.."
 go=${GO:-go} builder=${BUILDER:-docker} out=${RESULT:-bin/compare-result} name=dyno-compare-$RANDOM
 kinds=job,service,configmap,secret,networkpolicy,serviceaccount,role,rolebinding
-start_seconds=300
+start_seconds=300 attempts_max=15
 
 say() { echo "== $*" >&2; }
 die() { echo "compare-images: $*" >&2; exit 64; }
@@ -23,7 +23,26 @@ head=$(git rev-parse --verify --quiet "${HEAD:-HEAD}^{commit}") || die "HEAD=$HE
 own=$(git rev-parse HEAD) # the coordinator and the agents, because the compared commits may be older than this script
 [ -n "${HEAD:-}" ] || git diff --quiet HEAD || say "the uncommitted changes are not compared"
 
-image() { echo "$REGISTRY:${1:0:12}${2:+-${2//:/-}}"; } # COMMIT [MUTANT]
+# Each run has its own tags. A rebuilt image has another digest, but a machine keeps the image that it has for a tag.
+run=$(date -u +%Y%m%d%H%M%S)-$RANDOM$RANDOM
+image() { echo "$REGISTRY:${1:0:12}${2:+-${2//:/-}}-$run"; } # COMMIT [MUTANT]
+
+# These words of kubectl mean that the API server is busy or restarts.
+transient='\((Conflict|TooManyRequests|InternalError|ServerTimeout|ServiceUnavailable|Timeout)\)|Error from server: '
+transient+='|unable to handle the request|too many requests|error on the server|time allotted'
+
+# retry runs a command until it succeeds or fails permanently, and prints the output of the successful attempt.
+retry() {
+	local attempt
+	for ((attempt = 1; ; attempt++)); do
+		! "$@" >"$work/output" 2>"$work/error" || break
+		cat "$work/error" >&2 || true
+		((attempt < attempts_max)) && grep -qE "$transient" "$work/error" || return 1
+		sleep "$attempt"
+	done
+	cat "$work/error" >&2 || true # warnings
+	cat "$work/output"
+}
 
 build() { # COMMIT [MUTANT]
 	local tag dir=$work/$1${2:+-mutant} flags=(-ldflags='-s -w')
@@ -45,7 +64,7 @@ finish() {
 	trap '' INT TERM HUP PIPE
 	if [ -e "$work/applied" ]; then
 		say "removing the comparison: kubectl delete $kinds --selector dyno-load=$name" || true
-		kubectl delete "$kinds" --selector "dyno-load=$name" --cascade=foreground --timeout 5m >/dev/null || true
+		retry kubectl delete "$kinds" --selector "dyno-load=$name" --cascade=foreground --timeout 5m >/dev/null || true
 	fi
 	rm -rf "$work"
 	exit $code
@@ -60,8 +79,10 @@ bin/dyno unpack --out "$out" </dev/null >/dev/null 2>&1 || true # removes the ve
 bin/dyno compare --a-image "$(image "$base")" --b-image "$(image "$head" "${MUTANT:-}")" "$@" --kubernetes \
 	--kubernetes-image "$(image "$own")" --kubernetes-name "$name" >"$work/manifest.yaml" 2>"$work/said" ||
 	die "$(cat "$work/said")"
-kubectl apply --server-side --dry-run=server --filename "$work/manifest.yaml" >/dev/null ||
+retry kubectl apply --server-side --dry-run=server --filename "$work/manifest.yaml" >/dev/null ||
 	die "Kubernetes does not accept the manifest"
+# The cluster exists, so a failed connection no longer means a wrong configuration.
+transient+='|[Cc]onnect|EOF|i/o timeout'
 
 git clone --quiet --shared --no-checkout . "$work/source"
 build "$own"
@@ -69,12 +90,13 @@ build "$base"
 build "$head" ${MUTANT:+"$MUTANT"}
 
 touch "$work/applied"
-kubectl apply --server-side --filename "$work/manifest.yaml" >/dev/null || die "cannot create the comparison"
+retry kubectl apply --server-side --filename "$work/manifest.yaml" >/dev/null || die "cannot create the comparison"
 say "waiting up to $start_seconds s for the coordinator's pod"
 end=$((SECONDS + start_seconds))
 until [ -n "$(coordinator ..containerStatuses..containerID)" ]; do
 	if ((SECONDS > end)); then
 		kubectl get events --field-selector type=Warning | grep -F "$name" >&2 || true
+		say "a quota on limits needs --kubernetes-limits, and a private registry needs --kubernetes-account"
 		die "the coordinator's pod has not started: $(coordinator ..message)"
 	fi
 	sleep 1
@@ -89,7 +111,7 @@ while
 	sleep 2
 	! phase=$(coordinator ..phase) || [ "$phase" = Running ]
 do :; done
-kubectl logs --pod-running-timeout 1s "job/$name" >"$work/log" || cp "$work/followed" "$work/log"
+retry kubectl logs --pod-running-timeout 1s "job/$name" >"$work/log" || cp "$work/followed" "$work/log"
 code=0
 bin/dyno unpack --out "$out" <"$work/log" >/dev/null || code=$?
 [ ! -e "$out/report.html" ] || say "report: $out/report.html"
