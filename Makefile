@@ -43,7 +43,12 @@ CONCURRENT := ./wal/... ./engine/... ./cmd/internal/localcluster ./internal/proc
 MUTATED := ./internal/access/ ./bench/counters/replay/ ./engine/enginetest/ ./wal/ ./engine/internal/reclaim/ ./engine/ ./engine/store/ ./engine/kafka/ ./engine/multiraft/ ./engine/partition/ ./engine/internal/txn/ ./engine/coordinator/ ./internal/mutant/
 
 # An overlay that makes the Go runtime deterministic, for the simulation of whole nodes.
-SEEDED   = $(GO) run ./engine/internal/simulation/overlay .cache/overlay
+# Go refuses an overlay below its module cache, so SEEDED_GO reaches a toolchain that Go has downloaded through a link.
+GO_ROOT       = $(shell $(GO) env GOROOT)
+GO_DOWNLOADED = $(findstring $(shell $(GO) env GOMODCACHE)/,$(GO_ROOT))
+GO_LINK      := $(CURDIR)/.cache/goroot
+SEEDED_GO     = $(if $(GO_DOWNLOADED),GOROOT="$(GO_LINK)" PATH="$(GO_LINK)/bin:$$PATH" )$(GO)
+SEEDED        = $(if $(GO_DOWNLOADED),mkdir -p .cache && ln -sfn "$(GO_ROOT)" "$(GO_LINK)" && )$(SEEDED_GO) run ./engine/internal/simulation/overlay .cache/overlay
 OVERLAY := -overlay .cache/overlay/overlay.json
 SIMULATED := ./engine/internal/simulation/
 
@@ -160,7 +165,7 @@ lint: ## run gofmt, go vet (also with build tags, and on the macOS build), stati
 mutants: ## check that the tests and the gate catch injected bugs and injected extra work
 	$(GO) test -p $(PROCS) -vet=off -count 1 -timeout 5m -run Mutants -tags mutants $(MUTATED)
 	$(SEEDED)
-	$(GO) test -vet=off -count 1 -timeout 10m -run Mutants -tags "mutants seeded" $(OVERLAY) $(SIMULATED)
+	$(SEEDED_GO) test -vet=off -count 1 -timeout 10m -run Mutants -tags "mutants seeded" $(OVERLAY) $(SIMULATED)
 
 .PHONY: test-buckets
 test-buckets: ## test backup and restore against an S3 server; the first run builds the server in 150 CPU-seconds
@@ -187,13 +192,13 @@ race: ## run the short form of the concurrent packages' tests under the race det
 sim: ## simulate clusters under faults with SEEDS (1000) seeds, or with one seed: SEED=n; PROGRESS=1 has only lasting faults
 	$(SEEDED)
 	$(if $(SEED),DYNO_SIM_SEED=$(SEED) DYNO_SIM_TRACE=300,DYNO_SIM_SEEDS=$(SEEDS)) $(GO) test -vet=off -count 1 -timeout 12h -v -run 'TestSim$$' ./engine/enginetest/ >.cache/sim-raft.txt 2>&1 & \
-	$(if $(SEED),DYNO_SIM_SEED=$(SEED),DYNO_SIM_SEEDS=$(SEEDS)) DYNO_SIM_PROGRESS=$(PROGRESS) DYNO_SIM_DIR="$(CURDIR)/bin" $(GO) test -vet=off -count 1 -timeout 12h -v -tags "seeded $(SIMTAGS)" $(OVERLAY) -run '$(if $(SEED),TestSim$$,TestSim$$|TestSameTrace)' $(SIMULATED); \
+	$(if $(SEED),DYNO_SIM_SEED=$(SEED),DYNO_SIM_SEEDS=$(SEEDS)) DYNO_SIM_PROGRESS=$(PROGRESS) DYNO_SIM_DIR="$(CURDIR)/bin" $(SEEDED_GO) test -vet=off -count 1 -timeout 12h -v -tags "seeded $(SIMTAGS)" $(OVERLAY) -run '$(if $(SEED),TestSim$$,TestSim$$|TestSameTrace)' $(SIMULATED); \
 	status=$$?; wait $$! || status=1; $(if $(SEED),cat,grep -v -e '^=== RUN' -e ' --- PASS' -e ' steps. faults ') .cache/sim-raft.txt; exit $$status
 
 .PHONY: age
 age: ## check that the resources of nodes level off as they age, with SEEDS (200) seeds; SEED=n prints the figures of one; KINDS selects workloads
 	$(SEEDED)
-	$(if $(SEED),DYNO_SIM_SEED=$(SEED),DYNO_SIM_SEEDS=$(SEEDS)) DYNO_AGE_KINDS='$(KINDS)' DYNO_SIM_DIR="$(CURDIR)/bin" $(GO) test -vet=off -count 1 -timeout 12h -v -tags "seeded $(SIMTAGS)" $(OVERLAY) -run 'TestAge$$' $(SIMULATED)
+	$(if $(SEED),DYNO_SIM_SEED=$(SEED),DYNO_SIM_SEEDS=$(SEEDS)) DYNO_AGE_KINDS='$(KINDS)' DYNO_SIM_DIR="$(CURDIR)/bin" $(SEEDED_GO) test -vet=off -count 1 -timeout 12h -v -tags "seeded $(SIMTAGS)" $(OVERLAY) -run 'TestAge$$' $(SIMULATED)
 
 ##@ Checks that run each night
 
