@@ -44,7 +44,9 @@ jobs:
       - name: run
         env:
           PART: ${{ matrix.part }}
-        run: runuser -u tester -- env HOME="$(echo ~tester)" PATH="$PATH" .ci/run "$PART"
+        run: |-
+          home=~tester
+          runuser -u tester -- env HOME="$home" PATH="$PATH" .ci/run "$PART"
 
       - name: keep the evidence of a failure
         if: failure()

@@ -136,7 +136,7 @@ jobs:
           # Each check writes a verdict.json. The time check runs only if no other check has failed.
           check=counters
           [ ! -f results/local/gate-latency/verdict.json ] || check=latency
-          [ ! -f results/local/verdict.json ] || check=time
+          [ ! -f results/local/verdict.json ] || check="time"
           ! grep -qs '"verdict": "FAIL"' results/local/gate-x/verdict.json || check=counters
           if grep -qs '"verdict": "UNMEASURABLE"' results/local/gate-latency/verdict.json; then
             echo "::warning title=perf latency::the latency check or one of its scenarios was left out: see the summary"
