@@ -67,6 +67,22 @@ func (f pemFiles) load(cfg *Config, port string, ca *tlsconn.Certificate) *tlsco
 	return files
 }
 
+// networkWithLatency lets the nodes measure their links. They ignore a round trip that takes no time, and would keep
+// the slow round trips of a reconnection for ever.
+type networkWithLatency struct{ Network }
+
+func (n networkWithLatency) Listen(addr string) (net.Listener, error) {
+	l, err := n.Network.Listen(addr)
+	return listenerWithLatency{l}, err
+}
+
+type listenerWithLatency struct{ net.Listener }
+
+func (l listenerWithLatency) Accept() (net.Conn, error) {
+	c, err := l.Listener.Accept()
+	return delayedConn{c, 50 * time.Microsecond}, err
+}
+
 // rotation is a cluster under load whose peer CA is being replaced.
 type rotation struct {
 	healthCluster
@@ -89,6 +105,7 @@ func startRotation(t *testing.T, set ...func(*Config)) *rotation {
 		cfg.Log, cfg.Gossip.NewsInterval = r.logs[next].logger(), 0
 		files := r.files[next].load(cfg, "peer_tls", r.oldCA)
 		files.Peer = true
+		cfg.Network = networkWithLatency{networkOf(t)}
 		cfg.PeerTLS = tlsconn.Mutual(files.Current)
 		next++
 	})...)
@@ -149,8 +166,8 @@ func (r *rotation) finish() {
 	}
 }
 
-// The last step of docs/security.md closes all connections between the nodes at once, because those connections have
-// presented the old certificates. No leader may change, and clients must hardly notice.
+// The steps of docs/security.md replace all connections between the nodes. No leader may change, and clients must
+// hardly notice.
 func TestCARotationAsDocumented(t *testing.T) {
 	for name, set := range map[string]func(*Config){
 		"tcp":  func(cfg *Config) { cfg.PeerTransport = TransportTCP },
@@ -167,16 +184,17 @@ func TestCARotationAsDocumented(t *testing.T) {
 				}
 				step(3*time.Second, func(f pemFiles) { f.trust(r.oldCA, r.newCA) })
 				before := r.leaderEpochs()
-				step(3*time.Second, func(f pemFiles) { f.issue(r.newCA) })
+				step(trustSettles, func(f pemFiles) { f.issue(r.newCA) })
 				step(trustSettles, func(f pemFiles) { f.trust(r.newCA) })
 				after := r.leaderEpochs()
 				r.finish()
 				if !slices.Equal(before, after) || r.slowest > 250*time.Millisecond {
 					t.Errorf("the leader epochs went from %v to %v, and a record took %v", before, after, r.slowest)
 				}
-				const closed = "no longer trusted"
-				if !r.logs[0].contains(closed) && !r.logs[1].contains(closed) {
-					t.Error("nodes 1 and 2 have kept their connections with the old certificates")
+				for i := range r.logs {
+					if r.logs[i].contains("no longer trusted") {
+						t.Errorf("node %d has kept a connection of the old CA until the last step", i+1)
+					}
 				}
 			})
 		})

@@ -35,8 +35,9 @@ type Conn struct {
 	*tls.Conn
 	socket socket
 
-	trust  atomic.Pointer[Trust] // set by Follow
-	closed atomic.Bool
+	trust   atomic.Pointer[Trust] // set by Follow
+	issuers Issuers               // set by Follow
+	closed  atomic.Bool
 }
 
 // Server returns the server's side of a TLS connection over nc. The handshake runs on first use.
@@ -61,12 +62,16 @@ func (c *Conn) Silent() bool { return c.socket.total == 0 }
 
 // Follow lets t track the connection until it is closed; see Trust.Track.
 func (c *Conn) Follow(t *Trust, closing func()) {
+	c.issuers = t.issuersOf(c.Conn)
 	c.trust.Store(t)
 	t.Track(c.Conn, closing)
 	if c.closed.Load() { // Close has run concurrently.
 		t.Forget(c.Conn)
 	}
 }
+
+// Issuers returns the CAs with which the connection was opened. Follow must have returned.
+func (c *Conn) Issuers() Issuers { return c.issuers }
 
 // Close closes the connection within closeTimeout.
 func (c *Conn) Close() error {

@@ -29,6 +29,7 @@ type Trust struct {
 	version  int // counts the changes of the CAs, from the first removal of a CA onwards
 
 	mu       sync.Mutex // guards the fields below
+	issuer   string     // of the port's own certificate at the last update
 	sessions map[*tls.Conn]*session
 	refusals [2]refusalLog // by this node, and by the other side
 }
@@ -81,6 +82,26 @@ func (t *Trust) Tracked() int {
 // that the other side accepts the certificate.
 func (t *Trust) Renewed() bool { return t != nil && t.renewed.Load() }
 
+// Issuers identifies the CAs that have signed the two certificates of a connection. It is comparable.
+type Issuers struct{ own, other string }
+
+func (t *Trust) issuersOf(c *tls.Conn) Issuers {
+	if t == nil {
+		return Issuers{}
+	}
+	other := issuerID(c.ConnectionState().PeerCertificates)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return Issuers{t.issuer, other}
+}
+
+func issuerID(chain []*x509.Certificate) (id string) {
+	for _, c := range chain {
+		id += string(c.RawIssuer) + string(c.AuthorityKeyId)
+	}
+	return id
+}
+
 // update notes the certificates that the port uses now, and closes the connections that have lost their trust.
 func (t *Trust) update(u InUse, now time.Time) {
 	if len(t.previous.Chain) > 0 && !slices.EqualFunc(t.previous.Chain, u.Chain, (*x509.Certificate).Equal) {
@@ -91,6 +112,9 @@ func (t *Trust) update(u InUse, now time.Time) {
 		t.version++
 	}
 	t.previous = u
+	t.mu.Lock()
+	t.issuer = issuerID(u.Chain)
+	t.mu.Unlock()
 	// While newer files are refused, the CAs in use may stem from an earlier stage of the same unfinished write.
 	if t.version > 0 && u.Refused == nil {
 		t.closeUntrusted(poolOf(u.CAs), now)
