@@ -12,6 +12,8 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"dyno/internal/fallback"
 )
 
 // An asynchronous write is a Linux AIO operation (io_submit(2)). An eventfd signals its completion, so the goroutine
@@ -72,6 +74,8 @@ var asyncContexts struct {
 	free    []*asyncContext // guarded by mu
 }
 
+var errNoAsyncContext = errors.New("the machine has reached fs.aio-max-nr")
+
 // takeAsyncContext returns an idle or new context, or nil if the kernel cannot provide one.
 func takeAsyncContext() *asyncContext {
 	if asyncContexts.refused.Load() {
@@ -92,6 +96,9 @@ func takeAsyncContext() *asyncContext {
 		if errors.Is(err, unix.ENOSYS) || errors.Is(err, unix.EPERM) || errors.Is(err, unix.EACCES) ||
 			errors.Is(err, os.ErrNoDeadline) {
 			asyncContexts.refused.Store(true)
+			fallback.AsyncIO.Note(err)
+		} else if errors.Is(err, unix.EAGAIN) {
+			fallback.AsyncIO.Note(errNoAsyncContext)
 		}
 		return nil
 	}
@@ -151,6 +158,9 @@ func (a *asyncContext) submit(i int, opcode uint16, fd int, p []byte, off int64,
 	op := &a.ops[i]
 	// io_submit may block, for example on the file system's journal, so RawSyscall cannot be used.
 	n, _, errno := unix.Syscall(unix.SYS_IO_SUBMIT, a.context, 1, uintptr(unsafe.Pointer(&op)))
+	if errno != 0 && isRefusal(errno) {
+		fallback.AsyncIO.Note(errno)
+	}
 	return errno == 0 && n == 1
 }
 

@@ -10,6 +10,8 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"dyno/internal/fallback"
 )
 
 // DirectAlign is the alignment of address, offset and length that File.WriteDirect and File.ReadDirect require. It is
@@ -34,7 +36,7 @@ func Aligned(n int) []byte {
 	if align == hugePage {
 		// Both calls are hints; a failure only costs speed. MADV_COLLAPSE handles memory that the heap has already
 		// mapped with small pages.
-		_ = unix.Madvise(b, unix.MADV_HUGEPAGE)
+		fallback.HugePages.Note(unix.Madvise(b, unix.MADV_HUGEPAGE))
 		_ = unix.Madvise(b, unix.MADV_COLLAPSE)
 	}
 	return b[:n]
@@ -109,6 +111,9 @@ func (o *osFile) directFD() int {
 		if err != nil {
 			fd = -1
 		}
+		if isRefusal(err) || err == unix.ENOENT { // ENOENT means that /proc is not mounted
+			fallback.DirectIO.Note(fmt.Errorf("open /proc/self/fd/%d with O_DIRECT: %w", o.fd, err))
+		}
 		o.direct.fd = fd
 	})
 	return o.direct.fd
@@ -142,6 +147,7 @@ func (o *osFile) writeDirect(p []byte, off int64, pwrite func(fd int, p []byte, 
 		case errors.Is(err, unix.EINTR):
 		case errors.Is(err, unix.EINVAL), err == nil && (c == 0 || c%DirectAlign != 0):
 			fd = -1 // direct I/O is unsupported or the write was partial; fall back to the page cache
+			fallback.DirectIO.Note(err)
 		case err != nil:
 			return done, &fs.PathError{Op: "pwrite", Path: o.f.Name(), Err: err}
 		default:
@@ -168,6 +174,7 @@ func (o *osFile) ReadDirect(p []byte, off int64) (int, error) {
 		case errors.Is(err, unix.EINTR):
 		case errors.Is(err, unix.EINVAL):
 			fd = -1
+			fallback.DirectIO.Note(err)
 		case err != nil:
 			return done, &fs.PathError{Op: "pread", Path: o.f.Name(), Err: err}
 		default:

@@ -4,6 +4,8 @@ import (
 	"os"
 
 	"golang.org/x/sys/unix"
+
+	"dyno/internal/fallback"
 )
 
 // freeStepBytes is the most space that one system call frees. A file system that discards freed blocks can keep the
@@ -51,6 +53,8 @@ func openedOnce(f *os.File) bool {
 	_, err := unix.FcntlInt(f.Fd(), unix.F_SETLEASE, unix.F_WRLCK)
 	if err == nil {
 		_, err = unix.FcntlInt(f.Fd(), unix.F_SETLEASE, unix.F_UNLCK)
+	} else if isRefusal(err) {
+		fallback.FileLeases.Note(err)
 	}
 	return err == nil
 }

@@ -4,6 +4,8 @@ import (
 	"errors"
 
 	"golang.org/x/sys/unix"
+
+	"dyno/internal/fallback"
 )
 
 // hotBytesMax limits a read that may start a load before its turn. For a larger read, asking first costs little.
@@ -14,7 +16,7 @@ const hotBytesMax = 128 << 10
 // a short read pays afterwards.
 func (f *scheduledFile) readHot(p []byte, off int64) (complete bool) {
 	o, ok := f.File.(*osFile)
-	if !ok || len(p) > hotBytesMax || !f.scheduler.Hot(f.class) {
+	if !ok || len(p) > hotBytesMax || !f.scheduler.Hot(f.class) || o.fileSystem().refusesNoWait.Load() {
 		return false
 	}
 	n, err := unix.Preadv2(o.fd, [][]byte{p}, off, unix.RWF_NOWAIT)
@@ -23,8 +25,13 @@ func (f *scheduledFile) readHot(p []byte, off int64) (complete bool) {
 	} else if n == len(p) {
 		return true
 	}
+	if off >= 0 && isRefusal(err) {
+		o.fileSystem().refusesNoWait.Store(true)
+		fallback.NoWaitReads.Note(err)
+		return false
+	}
 	f.scheduler.NoteRead(f.class, false)
-	if err == nil || errors.Is(err, unix.EAGAIN) { // some file systems refuse RWF_NOWAIT
+	if err == nil || errors.Is(err, unix.EAGAIN) {
 		f.scheduler.WaitRead(f.class, int64(len(p)-max(n, 0)), 1)
 	}
 	return false

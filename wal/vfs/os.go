@@ -13,6 +13,8 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"dyno/internal/fallback"
 )
 
 // iovecsMax is IOV_MAX on Linux, the largest number of buffers that one call of pwritev(2) accepts.
@@ -119,6 +121,9 @@ type osFile struct {
 	random atomic.Bool // the advice Random was given
 	closed atomic.Bool
 	batch  *writeBatch // nil until the first BeginDirect
+
+	system  atomic.Pointer[fileSystem] // nil until it is needed
+	loading loadingPages
 }
 
 func (o *osFile) ReadAt(p []byte, off int64) (int, error)  { return o.f.ReadAt(p, off) }
@@ -228,6 +233,7 @@ func (o *osFile) Allocate(off, n int64) error {
 		err := unix.Fallocate(o.fd, 0, off, n)
 		if err == nil || errors.Is(err, errors.ErrUnsupported) {
 			// Ignore a lack of support for preallocation. A later write then detects a full disk instead.
+			fallback.Preallocation.Note(err)
 			runtime.KeepAlive(o.f)
 			return nil
 		}

@@ -152,6 +152,9 @@ func (f *scheduledFile) ReadAt(p []byte, off int64) (int, error) {
 		return f.inPieces(reading, p, off, f.File.ReadAt)
 	}
 	Advise(f.File, Random, 0, 0)
+	if o, ok := f.File.(*osFile); ok && o.probe(off) == noProbe {
+		return f.readThenPay(p, off)
+	}
 	if f.readHot(p, off) {
 		return len(p), nil
 	}

@@ -2,12 +2,21 @@ package vfs
 
 import (
 	"cmp"
+	"errors"
 	"io/fs"
 
 	"golang.org/x/sys/unix"
+
+	"dyno/internal/fallback"
 )
 
 // This file holds what differs between file systems in how they count and reserve space.
+
+var (
+	errNoBlocks         = errors.New("the file system reports no blocks")
+	errCopiesOnWrite    = errors.New("the file system copies on write")
+	errHolesFreeNothing = errors.New("a hole frees no space on Btrfs")
+)
 
 func (osFS) Free(dir string) (int64, error) {
 	st, err := statfs(dir)
@@ -71,6 +80,7 @@ const unlimitedBytes = 1 << 53
 // preferred size of a transfer, which is 1 MiB on virtiofs. Some FUSE file systems report no blocks at all.
 func capacity(st *unix.Statfs_t) (size, free int64) {
 	if st.Blocks == 0 {
+		fallback.DiskSize.Note(errNoBlocks)
 		return unlimitedBytes, unlimitedBytes
 	}
 	unit := uint64(cmp.Or(st.Frsize, st.Bsize, 1))
@@ -127,9 +137,12 @@ func (osFS) CopiesOnWrite(name string) bool {
 	return st.Type == zfsMagic || st.Type == unix.BCACHEFS_SUPER_MAGIC
 }
 
-func (osFS) WriteInPlace(dir string) {
+func (disk osFS) WriteInPlace(dir string) {
 	if st, _ := statfs(dir); st.Type == unix.BTRFS_SUPER_MAGIC {
 		_, _ = addFlags(dir, noCopyFlag) // CopiesOnWrite reports the outcome
+	}
+	if disk.CopiesOnWrite(dir) {
+		fallback.InPlaceWrites.Note(errCopiesOnWrite)
 	}
 }
 

@@ -6,6 +6,8 @@ import (
 	"runtime"
 
 	"golang.org/x/sys/unix"
+
+	"dyno/internal/fallback"
 )
 
 // Sparse is a File that can give parts of its space back to the file system. Callers should use the package-level
@@ -38,6 +40,7 @@ func Space(f File) (int64, error) {
 func (o *osFile) Punch(off, n int64) error {
 	defer runtime.KeepAlive(o.f)
 	if !o.holesFreeSpace() {
+		fallback.Holes.Note(errHolesFreeNothing)
 		return &fs.PathError{Op: "punch", Path: o.f.Name(), Err: errors.ErrUnsupported}
 	}
 	for n > 0 {
@@ -45,7 +48,10 @@ func (o *osFile) Punch(off, n int64) error {
 		err := unix.Fallocate(o.fd, unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, off, step)
 		if err == nil {
 			off, n = off+step, n-step
-		} else if err != unix.EINTR { // EOPNOTSUPP and ENOSYS match errors.ErrUnsupported
+		} else if err != unix.EINTR {
+			if errors.Is(err, errors.ErrUnsupported) { // EOPNOTSUPP or ENOSYS
+				fallback.Holes.Note(err)
+			}
 			return &fs.PathError{Op: "punch", Path: o.f.Name(), Err: err}
 		}
 	}

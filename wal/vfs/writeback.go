@@ -1,9 +1,12 @@
 package vfs
 
 import (
+	"errors"
 	"runtime"
 
 	"golang.org/x/sys/unix"
+
+	"dyno/internal/fallback"
 )
 
 // bufferedFile is a File whose writes stay in a page cache until they are written back.
@@ -32,8 +35,14 @@ func writeBack(f File) {
 	}
 }
 
+var errOverlayWriteBack = errors.New("overlayfs ignores sync_file_range")
+
 // writeBack does not wait for the writes, because waiting would take their errors away from Datasync.
 func (o *osFile) writeBack() {
-	_ = unix.SyncFileRange(o.fd, 0, 0, unix.SYNC_FILE_RANGE_WRITE)
+	if err := unix.SyncFileRange(o.fd, 0, 0, unix.SYNC_FILE_RANGE_WRITE); isRefusal(err) {
+		fallback.WriteBack.Note(err)
+	} else if o.fileSystem().overlay {
+		fallback.WriteBack.Note(errOverlayWriteBack)
+	}
 	runtime.KeepAlive(o.f)
 }
