@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"errors"
 	"io/fs"
 	"math"
 	"os"
@@ -9,6 +10,8 @@ import (
 	"strings"
 
 	"github.com/KimMachineGun/automemlimit/memlimit"
+
+	"dyno/internal/fallback"
 )
 
 // cgroupLimit returns the memory limit of the process's cgroup, or an error if there is none.
@@ -20,6 +23,9 @@ func lowerToHigh(root fs.FS, hardLimit func() (uint64, error)) (uint64, error) {
 	limit, err := hardLimit()
 	if err != nil {
 		limit = math.MaxUint64
+		if !errors.Is(err, memlimit.ErrNoLimit) {
+			fallback.CgroupLimit.Note(err)
+		}
 	}
 	groups, _ := fs.ReadFile(root, "proc/self/cgroup") // a missing file, here and below, sets no limit
 	for line := range strings.Lines(string(groups)) {

@@ -31,6 +31,7 @@ import (
 	"dyno/engine/multiraft"
 	"dyno/engine/variants"
 	"dyno/internal/access"
+	"dyno/internal/fallback"
 	"dyno/internal/iosched"
 	"dyno/internal/problem"
 	"dyno/internal/tlsconn"
@@ -44,6 +45,7 @@ type Node struct {
 	descriptors descriptors.Shares
 	logger      *slog.Logger // adds the node id to each log message
 	problems    *problem.Board
+	fallbacks   *fallback.Reporter
 
 	lastStateBytes, replicasMax atomic.Int64 // see startMemoryLoans
 

@@ -30,6 +30,7 @@ func (n *Node) watchCertificates() *tlsconn.Watch {
 func (n *Node) checkSelf(ctx context.Context) {
 	problem.Raise(n.logger, problem.DiskStalled, "write the WAL", adminhttp.CheckDisk(n.log))
 	n.clock.sample(ctx)
+	n.fallbacks.LogNew()
 	problem.Attempt(n.logger, problem.ReplicaStopped, "replicate", n.checkReplicas())
 	if n.peers != nil {
 		n.health.Refresh()

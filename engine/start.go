@@ -112,6 +112,7 @@ func prepareNode(c Config) (*Node, error) {
 	shares := c.fitDescriptors(given)
 	n := newNode(c, dir)
 	n.problems, n.disk, n.descriptors = problems, disk, shares
+	n.fallbacks = n.watchFallbacks()
 	return n, nil
 }
 
@@ -239,7 +240,7 @@ func (n *Node) listenAdmin() error {
 		Dir: n.dir, Life: n.life, Meta: n.meta, Replicas: n.replicas, Peers: n.peers, Members: n.members,
 		View: n.health, Rebalancer: n.rebalancer, Events: n.events, Damage: n.repairer.Damage, Guard: n.guard,
 		TLS: n.cfg.Security.AdminTLS, Problems: n.problems, Certificates: n.watchCertificates(),
-		Version: n.cfg.Version, Settings: n.cfg.sharedSettings(n.dir.Meta().Leases),
+		Version: n.cfg.Version, Settings: n.cfg.sharedSettings(n.dir.Meta().Leases), Fallbacks: n.fallbacks,
 	})
 	n.onClose(n.admin.Close)
 	return nil

@@ -3,12 +3,15 @@
 package main
 
 import (
+	"errors"
 	"os"
 	"runtime"
 	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"dyno/internal/fallback"
 )
 
 // While a goroutine waits in a system call, such as a sync of the WAL, the Go runtime's monitor thread wakes up after
@@ -26,14 +29,26 @@ func init() {
 	if len(os.Args) < 2 || os.Args[1] != "serve" || runtime.GOMAXPROCS(0) < 2 || timerSlack() != defaultTimerSlack {
 		return
 	}
+	fallback.TimerSlack.Note(restartWithSlack())
+}
+
+// restartWithSlack returns only if it fails.
+func restartWithSlack() error {
 	self, err := os.Executable()
-	if err == nil && unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(nodeTimerSlack), 0, 0, 0) == nil &&
-		timerSlack() == nodeTimerSlack {
-		_ = syscall.Exec(self, os.Args, os.Environ())
+	if err != nil {
+		return err
 	}
+	if err := unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(nodeTimerSlack), 0, 0, 0); err != nil {
+		return os.NewSyscallError("prctl", err)
+	}
+	if timerSlack() != nodeTimerSlack {
+		return errors.New("the kernel ignores PR_SET_TIMERSLACK")
+	}
+	return os.NewSyscallError("execve", syscall.Exec(self, os.Args, os.Environ()))
 }
 
 func timerSlack() time.Duration {
-	ns, _ := unix.PrctlRetInt(unix.PR_GET_TIMERSLACK, 0, 0, 0, 0)
+	ns, err := unix.PrctlRetInt(unix.PR_GET_TIMERSLACK, 0, 0, 0, 0)
+	fallback.TimerSlack.Note(os.NewSyscallError("prctl", err))
 	return time.Duration(ns)
 }

@@ -14,6 +14,7 @@ import (
 
 	"dyno/engine/ids"
 	"dyno/engine/internal/usage"
+	"dyno/internal/fallback"
 )
 
 // Reporter is a Node that can describe its own state.
@@ -59,6 +60,8 @@ type Report struct {
 	DiskUse *DiskUse `json:"disk_use,omitempty"`
 	// Usage says who owns the node's heap and disk. It is nil in the same cases as DiskUse.
 	Usage *usage.Report `json:"usage,omitempty"`
+	// Fallbacks lists what the node's kernel or file system lacks. A fallback does not affect the health.
+	Fallbacks []fallback.Fallback `json:"fallbacks,omitempty"`
 }
 
 // Problem is one kind of trouble that a node has found in itself. It includes its texts, so that a node with another

@@ -130,11 +130,23 @@ func printStatus(w io.Writer, s *engine.ClusterStatus) error {
 	if s.Health != nil {
 		printDiskUse(t, s.Health)
 		printOwners(t, s.Health)
+		printFallbacks(t, s.Health)
 	}
 	if s.Health != nil && s.Health.OpenTransactions > 0 {
 		printTransactions(t, s.Health)
 	}
 	return t.Flush()
+}
+
+// printFallbacks prints what the kernel or the file system of each node lacks.
+func printFallbacks(w io.Writer, h *engine.Health) {
+	separator := "\n"
+	for _, n := range h.Nodes {
+		for _, f := range n.Fallbacks {
+			fmt.Fprintf(w, "%sNode %d runs without %s.\n", separator, n.Node, textfile.PrintableLine(f.String()))
+			separator = ""
+		}
+	}
 }
 
 // printDiskUse prints who has used each node's disk, and names the disks that were the bottleneck.

@@ -50,7 +50,7 @@ func (s *Server) Report() admin.Report {
 func (s *Server) BriefReport() admin.Report {
 	r := admin.Report{
 		Cluster: s.Dir.ClusterID, Node: s.Dir.Node, Disk: s.disk(), OldLogs: s.Dir.OldLogs(), Damage: s.damage(),
-		Version: s.Version, Settings: s.sharedSettings(),
+		Version: s.Version, Settings: s.sharedSettings(), Fallbacks: s.Fallbacks.List(),
 	}
 	if chain := s.Certificates.Last()["admin_tls"].Chain; len(chain) > 0 && len(chain[0].DNSNames) > 0 {
 		r.AdminName = strings.Replace(chain[0].DNSNames[0], "*", "node", 1)

@@ -33,6 +33,7 @@ import (
 	"dyno/engine/multiraft"
 	"dyno/engine/variants"
 	"dyno/internal/access"
+	"dyno/internal/fallback"
 	"dyno/internal/httplimit"
 	"dyno/internal/problem"
 	"dyno/internal/tlsconn"
@@ -55,6 +56,7 @@ type Config struct {
 	TLS    *tls.Config   // nil for plain HTTP
 	// Problems holds the problems that the parts of the node have reported.
 	Problems     *problem.Board
+	Fallbacks    *fallback.Reporter
 	Certificates *tlsconn.Watch
 	Version      string
 	Settings     map[string]string // the settings that must agree on all nodes, except the broker configs

@@ -7,6 +7,8 @@ package descriptors
 import (
 	"math"
 	"syscall"
+
+	"dyno/internal/fallback"
 )
 
 // These are the descriptors that one unit of each user can hold. A file that has been used with direct I/O holds two.
@@ -39,6 +41,7 @@ const (
 func Limit() int {
 	var files syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files); err != nil {
+		fallback.FileLimit.Note(err)
 		return LimitMin
 	}
 	return int(min(files.Cur, math.MaxInt32))

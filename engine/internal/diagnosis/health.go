@@ -18,6 +18,7 @@ import (
 	"dyno/engine/internal/repair"
 	"dyno/engine/internal/usage"
 	"dyno/engine/metadata"
+	"dyno/internal/fallback"
 	"dyno/internal/mutant"
 )
 
@@ -75,6 +76,8 @@ type NodeHealth struct {
 	DiskUse *admin.DiskUse `json:"disk_use,omitempty"`
 	// Usage says who owns the node's heap and disk. It is nil if the node does not report that.
 	Usage *usage.Report `json:"usage,omitempty"`
+	// Fallbacks lists what the node's kernel or file system lacks. A fallback does not affect the health.
+	Fallbacks []fallback.Fallback `json:"fallbacks,omitempty"`
 }
 
 // NodeDamage is damage on one node.
@@ -192,7 +195,7 @@ func (a *assessment) checkMajority() {
 func (a *assessment) checkNode(id ids.NodeID) {
 	r, counts := a.answers[id], a.counts[id]
 	n := NodeHealth{Node: id, State: "unknown", Leads: counts.leads, Holds: counts.holds, Disk: r.Disk,
-		Version: r.Version, AdminName: r.AdminName, DiskUse: r.DiskUse, Usage: r.Usage}
+		Version: r.Version, AdminName: r.AdminName, DiskUse: r.DiskUse, Usage: r.Usage, Fallbacks: r.Fallbacks}
 	for _, p := range r.Problems {
 		n.Problems = append(n.Problems, p.Title)
 	}
