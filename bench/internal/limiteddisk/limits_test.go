@@ -100,3 +100,20 @@ func TestThrottle(t *testing.T) {
 		}
 	}
 }
+
+// With nsdelegate, a container may throttle a cgroup below its namespace's root, but not that root.
+func TestThrottleInCgroupNamespace(t *testing.T) {
+	root := t.TempDir()
+	mounts := parseMounts("30 20 0:5 / " + root + " rw - cgroup2 cgroup2 rw,nsdelegate")
+	for _, c := range []struct {
+		dir  string
+		want error
+	}{{root, errNamespaceRoot}, {root + "/job", nil}} {
+		if os.MkdirAll(c.dir, 0o755) != nil || os.WriteFile(c.dir+"/io.max", nil, 0o644) != nil {
+			t.Fatal("cannot create", c.dir)
+		}
+		if _, err := findThrottle(mounts, "0::/job\n"); err != c.want {
+			t.Errorf("with io.max in %s: got %v, want %v", c.dir, err, c.want)
+		}
+	}
+}

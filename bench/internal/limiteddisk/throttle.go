@@ -17,6 +17,11 @@ type throttle struct {
 	dirs    []string
 }
 
+// errNamespaceRoot means that only the root of the process's cgroup namespace has the io controller. With the mount
+// option nsdelegate, the limits of that cgroup can be set only from outside the namespace.
+var errNamespaceRoot = errors.New("a container cannot throttle its own cgroup: start the container with " +
+	"--cgroupns=host, or add the word queue, which needs no cgroup")
+
 // ownThrottle returns the throttle of this process.
 func ownThrottle() (throttle, error) {
 	memberships, _ := os.ReadFile("/proc/self/cgroup") // A kernel without this file has no throttle.
@@ -37,9 +42,13 @@ func findThrottle(table []mountEntry, memberships string) (throttle, error) {
 			}
 		case m.kind == "cgroup2":
 			for dir := cgroupDir(m, memberships, ""); IsBelow(dir, m.dir); dir = filepath.Dir(dir) {
-				if exists(filepath.Join(dir, "io.max")) {
-					return throttle{2, []string{dir}}, nil
+				if !exists(filepath.Join(dir, "io.max")) {
+					continue
 				}
+				if dir == m.dir && m.root == "/" && slices.Contains(strings.Split(m.options, ","), "nsdelegate") {
+					return throttle{}, errNamespaceRoot
+				}
+				return throttle{2, []string{dir}}, nil
 			}
 		}
 	}
