@@ -11,6 +11,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"dyno/internal/sudo"
 )
 
 // stderrBytesMax limits how much of a tool's error output is kept.
@@ -48,6 +50,9 @@ func runTool(ctx context.Context, dir string, env []string, argv ...string) (str
 		return out.String(), nil
 	case ctx.Err() != nil:
 		return "", ctx.Err()
+	case errors.Is(err, exec.ErrNotFound) && sudo.Active():
+		return "", fmt.Errorf(`%w: %s is not in sudo's PATH: start dyno with sudo env "PATH=$PATH:/usr/sbin"`,
+			ErrTool, argv[0])
 	case errors.Is(err, exec.ErrNotFound):
 		return "", fmt.Errorf("%w: %s is not installed", ErrTool, argv[0])
 	}

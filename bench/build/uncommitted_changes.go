@@ -10,6 +10,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"dyno/internal/sudo"
 )
 
 var (
@@ -134,10 +136,27 @@ func (r *Repo) Snapshot(ctx context.Context, outputs ...string) (Commit, error) 
 	if err == nil {
 		hash, err = r.commitTree(ctx, hash, head)
 	}
+	err = errors.Join(err, r.handBackObjects(ctx))
 	if err != nil {
 		return Commit{}, fmt.Errorf("%w: snapshot the uncommitted changes (--head HEAD ignores them): %w", ErrTool, err)
 	}
 	return r.Resolve(ctx, hash)
+}
+
+// handBackObjects gives new objects to the caller of sudo, who could not commit into a directory that root has created.
+func (r *Repo) handBackObjects(ctx context.Context) error {
+	if !sudo.Active() {
+		return nil
+	}
+	dir, err := r.git(context.WithoutCancel(ctx), "rev-parse", "--git-path", "objects")
+	if err != nil {
+		return err
+	}
+	dir = strings.TrimSpace(dir)
+	if !filepath.IsAbs(dir) {
+		dir = filepath.Join(r.root, dir)
+	}
+	return sudo.HandBack(dir)
 }
 
 // dropOutputs removes the untracked logs, repositories, and files below the given directories.

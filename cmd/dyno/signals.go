@@ -7,6 +7,8 @@ import (
 	"os"
 	"os/signal"
 	"syscall"
+
+	"dyno/internal/sudo"
 )
 
 // shutdownSignals returns the signals that stop a command gracefully. If SIGHUP is ignored, as under nohup, it stays
@@ -48,7 +50,10 @@ func run() int {
 	root := newRootCommand()
 	root.SetOut(&pipeWriter{os.Stdout, stop})
 	root.SetErr(&pipeWriter{os.Stderr, stop})
-	err := root.ExecuteContext(ctx)
+	cmd, err := root.ExecuteContextC(ctx)
+	if err := sudo.HandBack(labOutputs(cmd)...); err != nil { // the verdict still decides the exit code
+		fmt.Fprintln(os.Stderr, "dyno:", oneLine(err))
+	}
 	if err == nil {
 		return 0
 	}

@@ -37,9 +37,17 @@ func requireWritable(results string) error {
 		err = unix.Access(results, unix.W_OK)
 	}
 	if err != nil {
-		return fmt.Errorf("cannot write results to %s: %w", results, err)
+		return fmt.Errorf("cannot write results to %s: %w", results, explainPermission(results, err))
 	}
 	return nil
+}
+
+// explainPermission adds the remedy for the files of a run with sudo that was killed before it could hand them back.
+func explainPermission(dir string, err error) error {
+	if !errors.Is(err, fs.ErrPermission) {
+		return err
+	}
+	return fmt.Errorf("%w; if a run with sudo has created %s, give it back to your user with chown -R", err, dir)
 }
 
 // diskFullThreshold is the free space below which a failure is attributed to a full disk.
@@ -102,7 +110,7 @@ func NewWorkDir(root string) (*workDir, error) {
 		err = os.WriteFile(filepath.Join(w.Path, workMark), nil, 0o644)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("create work directory: %w", err)
+		return nil, fmt.Errorf("create work directory: %w", explainPermission(root, err))
 	}
 	return w, nil
 }
