@@ -55,7 +55,8 @@ func (n *neighbor) reports() bool { return n.report.run != 0 }
 func (n *neighbor) accept(r *report) {
 	if r.run != n.report.run { // a restart says nothing about the link
 		n.link, n.reach, n.meter.stamp = damper{}, damper{}, 0
-		n.largePings = largePings{echoAt: time.Now()}
+		n.largePings.clear()
+		n.largePings.echoAt = time.Now()
 	} else if r.sent < n.report.sent {
 		return
 	}
@@ -71,7 +72,7 @@ func (v *View) linked(n *neighbor, now time.Time) bool {
 func (v *View) updateLinks(now time.Time, elapsed time.Duration) {
 	for _, n := range v.list() {
 		n.heartbeatsPass = v.linked(n, now)
-		n.largePings.update(n.heartbeatsPass, now)
+		n.largePings.update(n.heartbeatsPass, now, v.cfg.Tick)
 		n.link.observe(n.heartbeatsPass && !n.losesLarge(), now, linkHolds)
 	}
 	for _, n := range v.list() {

@@ -51,6 +51,8 @@ type node struct {
 	got     []ids.NodeID              // the senders of the messages of group 1
 	each    func(*transport.Envelope) // if set, is called for the messages of higher groups
 
+	loses func(to ids.NodeID, lane transport.Lane, first *transport.Envelope) bool // may be nil
+
 	syncTime               time.Duration
 	diskBytes, sentPerBeat int64
 	fetchedPerBeat         int64
@@ -91,7 +93,10 @@ func (n *node) downgrade() { n.sender, n.handler = n, n }
 func (n *node) Start(h transport.Handler) { n.handler = h }
 func (n *node) Close() error              { return nil }
 
-func (n *node) Send(to ids.NodeID, _ transport.Lane, batch []transport.Envelope) {
+func (n *node) Send(to ids.NodeID, lane transport.Lane, batch []transport.Envelope) {
+	if n.loses != nil && n.loses(to, lane, &batch[0]) {
+		return
+	}
 	if m := n.mesh; !m.cut[[2]ids.NodeID{n.id, to}] {
 		m.mu.Lock()
 		defer m.mu.Unlock()

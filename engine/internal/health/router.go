@@ -64,7 +64,7 @@ func (r *router) forward(n *neighbor, lane transport.Lane, batch []transport.Env
 	if via := ids.NodeID(n.via.Load()); via != 0 {
 		r.sendThrough(via, n.id, lane, batch)
 	} else {
-		r.Transport.Send(n.id, lane, batch)
+		r.sendDirect(n.id, lane, batch)
 	}
 	n.sent.Add(bytes)
 	return bytes
@@ -75,7 +75,7 @@ func (r *router) sendHeartbeat(to ids.NodeID, batch []transport.Envelope) {
 	if r.v.silent() {
 		return
 	}
-	r.pingIfInDoubt(to)
+	r.testIfInDoubt(to)
 	report, via := r.v.reportFor(to)
 	batch[0].Message.Context = report.encode()
 	r.Transport.Send(to, transport.Control, batch)
@@ -95,7 +95,7 @@ func timeMessage(kind byte, t time.Duration) []transport.Envelope {
 
 func (r *router) sendThrough(via, to ids.NodeID, lane transport.Lane, batch []transport.Envelope) {
 	address{r.v.cfg.Node, to, relaysMax}.set(batch)
-	r.Transport.Send(via, lane, batch)
+	r.sendDirect(via, lane, batch)
 	address{}.set(batch)
 }
 
@@ -178,7 +178,7 @@ func (h *receiver) relay(a address, batch []transport.Envelope) {
 	a.set(batch)
 	n.sent.Add(dataBytes(batch))
 	v.Relayed.Add(int64(len(batch)))
-	h.r.Transport.Send(n.id, transport.LaneOf(&batch[0].Message), batch)
+	h.r.sendDirect(n.id, transport.LaneOf(&batch[0].Message), batch)
 }
 
 func (h *receiver) deliver(from ids.NodeID, batch []transport.Envelope, direct bool) {
@@ -205,8 +205,8 @@ func (h *receiver) onNodeMessage(from ids.NodeID, data []byte, direct bool) {
 			v.refresh()
 		}
 		v.Refresh()
-	} else if sent == largePingTime {
-		v.onLargePong(from)
+	} else if sent >= smallPingTime {
+		h.r.onTestPong(from, sent)
 	} else if n, roundTrip := v.find(from), time.Since(v.started)-sent; n != nil && roundTrip > 0 {
 		n.pacer.onPong(roundTrip, time.Duration(n.roundTrip.Load()), direct && n.via.Load() == 0)
 	}
@@ -252,9 +252,10 @@ func (v *View) onHeartbeat(from ids.NodeID, data []byte, direct bool) (urgent bo
 	if r.has(timed) {
 		n.meter.stamp, n.meter.stampedAt = r.sent, now
 	}
-	if roundTrip := now.Sub(v.started) - r.echo - r.held; r.echo != 0 && r.echo != n.meter.echoed && roundTrip > 0 {
+	roundTrip := now.Sub(v.started) - r.echo - r.held
+	if r.echo != 0 && r.echo != n.meter.echoed && roundTrip >= 0 {
 		n.meter.echoed, n.largePings.echoAt = r.echo, now
-		n.meter.record(roundTrip)
+		n.meter.record(max(roundTrip, time.Microsecond)) // 0 would keep an earlier, slower measurement
 	}
 	return urgent
 }
