@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -19,6 +20,7 @@ import (
 
 	"dyno/engine/ids"
 	"dyno/engine/internal/datadir"
+	"dyno/engine/internal/hosting"
 	"dyno/engine/internal/txn"
 	"dyno/engine/partition"
 	"dyno/engine/replica"
@@ -77,13 +79,34 @@ func TestHealthOfFrozenDisk(t *testing.T) {
 		c.get(3, "/readyz")
 		gate.Shut()
 		c.write("t", 1)
-		c.shows(15*time.Second, "critical: disk not responding, replicas out of sync, node not ready", "Node 3: write the WAL")
+		c.shows(15*time.Second, "critical: disk not responding, replicas out of sync, node not ready",
+			"Node 3: write the WAL")
 		if code, body := c.request(3, "/readyz"); code != 503 || !strings.Contains(body, "disk") {
 			t.Errorf("/readyz: %d %s", code, body)
 		}
 		gate.Open()
 		c.shows(5*time.Second, noProblems)
 		c.get(3, "/readyz")
+	})
+}
+
+// A node whose worker hangs keeps sending heartbeats, so the followers of its idle partitions notice nothing.
+func TestLeaderWithHungWorkerStepsDown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newHealthCluster(t)
+		c.topic("t", 3, 3)
+		c.shows(20*time.Second, noProblems)
+		led := c.nodes[2].replicas.List()
+		led = slices.DeleteFunc(led, func(r *hosting.Replica) bool { return r.Group.Role().State != replica.Leader })
+		group, release := led[0].Group, make(chan struct{})
+		var blocked sync.WaitGroup
+		defer blocked.Wait()
+		defer close(release)
+		blocked.Go(func() { _ = group.Call(t.Context(), func() { <-release }) })
+		pass(22 * time.Second)
+		if leader, _ := c.nodes[0].replicas.Get(group.ID()).Leader(); leader != 1 && leader != 2 {
+			t.Errorf("node %d leads", leader)
+		}
 	})
 }
 

@@ -2,6 +2,7 @@ package leadership
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"slices"
 	"sync"
@@ -120,6 +121,9 @@ func (l *Loop) round(ctx context.Context, groups []ids.GroupID, full bool) (movi
 	defer cancel()
 	if err := l.readGroups(ctx, groups, full); err != nil {
 		l.groups = nil
+		if errors.Is(err, context.DeadlineExceeded) {
+			l.Stalls.missRound(l.cfg)
+		}
 		return false // the node is closing or busy
 	}
 	l.led = findReplicas(l.cfg.Replicas, l.groups.views, l.led)

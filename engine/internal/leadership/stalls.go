@@ -42,12 +42,14 @@ type Stalls struct {
 	stalls   map[ids.GroupID]stall
 	queued   time.Duration // the longest recent stall that has ended with a commit
 	queuedAt time.Time
+	unread   time.Duration // for how long the workers have not answered the rounds
 }
 
 type stall struct {
-	term        ids.Term
-	applied     ids.LogIndex
-	since, seen time.Time
+	term    ids.Term
+	applied ids.LogIndex
+	length  time.Duration
+	seen    time.Time
 }
 
 // ledGroup is the part of multiraft.Group that Stalls uses.
@@ -61,6 +63,7 @@ type ledGroup interface {
 // controller.
 func (s *Stalls) round(cfg *Config, controller *groupView, led []ledReplica) {
 	now := time.Now()
+	s.unread = 0
 	var name string
 	var stalled time.Duration
 	for _, r := range led {
@@ -74,12 +77,23 @@ func (s *Stalls) round(cfg *Config, controller *groupView, led []ledReplica) {
 		}
 	}
 	s.forgetUnseen(now)
-	if stalled == 0 || mutant.KeepStalled.On() {
-		return
+	if stalled > 0 {
+		s.withdraw(cfg, fmt.Errorf("it committed nothing to %s for %v, although the other replicas could", name,
+			stalled.Round(time.Second)))
 	}
-	cause := fmt.Errorf("it committed nothing to %s for %v, although the other replicas could", name,
-		stalled.Round(time.Second))
-	if cfg.Health.Withdraw(cause) {
+}
+
+// missRound records that a worker has not answered for roundTimeout. Its groups commit nothing, and the followers of an
+// idle group hold no election while the node sends heartbeats.
+func (s *Stalls) missRound(cfg *Config) {
+	s.unread += roundTimeout
+	if s.unread >= stallMax && !cfg.Health.Of(cfg.Meta.Node).Withdrawn {
+		s.withdraw(cfg, fmt.Errorf("a Raft worker has not responded for %v", s.unread))
+	}
+}
+
+func (s *Stalls) withdraw(cfg *Config, cause error) {
+	if !mutant.KeepStalled.On() && cfg.Health.Withdraw(cause) {
 		s.Withdrawals.Add(1)
 		cfg.Log.Warn("this node cannot commit: giving up its leaderships", "err", cause)
 	}
@@ -91,22 +105,23 @@ func (s *Stalls) observe(g ledGroup, v *groupView, now time.Time) (length time.D
 	applied := status.Applied
 	st, known := s.stalls[v.group]
 	if known && st.term == v.Term && applied > st.applied {
-		s.noteCommit(st.seen.Sub(st.since), now)
+		s.noteCommit(st.length, now)
 	}
 	if applied >= status.Last {
 		return 0, false
 	}
 	if !known || st.term != v.Term || st.applied != applied {
-		s.stalls[v.group] = stall{term: v.Term, applied: applied, since: now, seen: now}
+		s.stalls[v.group] = stall{term: v.Term, applied: applied, seen: now}
 		return 0, false
 	}
 	able, majority := s.ableFollowers(g, v)
 	if !s.includeMajority(able, majority) {
 		return 0, false
 	}
+	st.length += min(now.Sub(st.seen), roundTimeout) // a longer time means that this process was paused
 	st.seen = now
 	s.stalls[v.group] = st
-	length = now.Sub(st.since)
+	length = st.length
 	blocked := func(n ids.NodeID) bool { return !s.health.Of(n).ExchangesRecords() }
 	if reachable := slices.DeleteFunc(able, blocked); 1+len(reachable) < majority {
 		return length, length >= blockedStallMax

@@ -61,6 +61,7 @@ func TestWhenALeaderGivesUp(t *testing.T) {
 		"two voters":               {func(g *stalledGroup, _ int) { g.view.Members[1].Learner = true }, never},
 		"unconnected followers":    {func(g *stalledGroup, _ int) { g.isolated = true }, never},
 		"a follower that returns":  {func(g *stalledGroup, s int) { g.nodes[2].Reached = s >= 20 }, 35},
+		"pauses of the process":    {func(g *stalledGroup, _ int) { g.now = g.now.Add(time.Hour) }, 3},
 		"a queue of 10 s": {func(g *stalledGroup, s int) {
 			if s == 11 {
 				g.commit()
