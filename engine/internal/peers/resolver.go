@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net"
 	"net/netip"
+	"slices"
 	"sync"
 	"time"
 )
@@ -43,6 +44,7 @@ type resolver struct {
 
 type hostName struct {
 	addresses []string      // the last answer
+	preferred string        // the address of the last connection
 	err       error         // of the last lookup
 	began     time.Time     // of the last lookup
 	done      chan struct{} // closed when the running lookup ends; nil if none runs
@@ -75,11 +77,21 @@ func (r *resolver) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	for i, ip := range addresses {
 		c, dialErr := r.dialWithShare(ctx, net.JoinHostPort(ip, port), len(addresses)-i)
 		if dialErr == nil {
+			r.prefer(host, ip)
 			return c, nil
 		}
 		err = cmp.Or(err, dialErr)
 	}
 	return nil, err
+}
+
+// prefer makes later attempts begin with an address that has worked, so that a silent address takes none of their time.
+func (r *resolver) prefer(host, ip string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if n := r.names[host]; n != nil {
+		n.preferred = ip
+	}
 }
 
 func (r *resolver) dialWithShare(ctx context.Context, addr string, addressesLeft int) (net.Conn, error) {
@@ -117,7 +129,8 @@ func (r *resolver) resolve(ctx context.Context, host string) ([]string, error) {
 	if len(n.addresses) == 0 && n.err == nil {
 		return nil, &net.DNSError{Err: "the name server has not answered yet", Name: host, IsTimeout: true}
 	}
-	return n.addresses, n.err
+	first := max(0, slices.Index(n.addresses, n.preferred))
+	return slices.Concat(n.addresses[first:], n.addresses[:first]), n.err
 }
 
 // startLookup starts the lookup of a host, unless one is running. The caller holds mu.

@@ -54,6 +54,7 @@ func TestAttemptsDoNotDependOnQuickLookups(t *testing.T) {
 			{nameAnswer{0, nil, &net.DNSError{Err: "server misbehaving"}}, second},
 			{nameAnswer{freshWait / 2, []string{first}, nil}, first},
 			{nameAnswer{0, []string{silent, second}, nil}, second},
+			{nameAnswer{0, []string{first, second}, nil}, second},
 			{nameAnswer{0, nil, &net.DNSError{Err: "no such host", IsNotFound: true}}, "no such host"},
 			{nameAnswer{time.Hour, nil, nil}, "no such host"},
 		} {
