@@ -67,22 +67,6 @@ func (f pemFiles) load(cfg *Config, port string, ca *tlsconn.Certificate) *tlsco
 	return files
 }
 
-// networkWithLatency lets the nodes measure their links. They ignore a round trip that takes no time, and would keep
-// the slow round trips of a reconnection for ever.
-type networkWithLatency struct{ Network }
-
-func (n networkWithLatency) Listen(addr string) (net.Listener, error) {
-	l, err := n.Network.Listen(addr)
-	return listenerWithLatency{l}, err
-}
-
-type listenerWithLatency struct{ net.Listener }
-
-func (l listenerWithLatency) Accept() (net.Conn, error) {
-	c, err := l.Listener.Accept()
-	return delayedConn{c, 50 * time.Microsecond}, err
-}
-
 // rotation is a cluster under load whose peer CA is being replaced.
 type rotation struct {
 	healthCluster
@@ -105,7 +89,6 @@ func startRotation(t *testing.T, set ...func(*Config)) *rotation {
 		cfg.Log, cfg.Gossip.NewsInterval = r.logs[next].logger(), 0
 		files := r.files[next].load(cfg, "peer_tls", r.oldCA)
 		files.Peer = true
-		cfg.Network = networkWithLatency{networkOf(t)}
 		cfg.PeerTLS = tlsconn.Mutual(files.Current)
 		next++
 	})...)
@@ -199,6 +182,30 @@ func TestCARotationAsDocumented(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A node that restarts with its new certificate never renews one, but must still replace its connections in time.
+func TestCARotationWithARestart(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		r := startRotation(t)
+		r.stopLoad()
+		for _, f := range r.files {
+			f.trust(r.oldCA, r.newCA)
+		}
+		r.files[0].issue(r.newCA)
+		pass(trustSettles)
+		r.stop(1)
+		r.start(1)
+		pass(trustSettles)
+		r.files[1].issue(r.newCA)
+		r.files[2].issue(r.newCA)
+		pass(trustSettles)
+		r.files[0].trust(r.newCA)
+		pass(trustSettles)
+		if r.logs[0].contains("no longer trusted") {
+			t.Error("node 1 has kept a connection of the old CA until the last step")
+		}
+	})
 }
 
 // A step that comes too early breaks no connection, and the status warns before a restart would fail.

@@ -21,8 +21,8 @@ const closeAfter = 10 * time.Second
 //
 // A Trust holds one entry for each open connection. It is safe for concurrent use, and a nil Trust does nothing.
 type Trust struct {
-	log     *slog.Logger
-	renewed atomic.Bool
+	log                 *slog.Logger
+	renewed, severalCAs atomic.Bool
 
 	// Only the method update uses these fields.
 	previous InUse
@@ -78,9 +78,9 @@ func (t *Trust) Tracked() int {
 	return len(t.sessions)
 }
 
-// Renewed reports whether the port's own certificate has changed since the start. Open connections then no longer show
-// that the other side accepts the certificate.
-func (t *Trust) Renewed() bool { return t != nil && t.renewed.Load() }
+// MayHaveChanged reports whether a new connection may have other certificates than the open connections: the port's own
+// certificate has changed since the start, or the other side may move from one of the CAs to another.
+func (t *Trust) MayHaveChanged() bool { return t != nil && (t.renewed.Load() || t.severalCAs.Load()) }
 
 // Issuers identifies the CAs that have signed the two certificates of a connection. It is comparable.
 type Issuers struct{ own, other string }
@@ -112,6 +112,7 @@ func (t *Trust) update(u InUse, now time.Time) {
 		t.version++
 	}
 	t.previous = u
+	t.severalCAs.Store(len(u.CAs) > 1)
 	t.mu.Lock()
 	t.issuer = issuerID(u.Chain)
 	t.mu.Unlock()

@@ -19,13 +19,13 @@ const TrialInterval = 10 * time.Second
 // reconnectPause lets one node hear from its leaders again before the connections to the next node are replaced.
 const reconnectPause = time.Second
 
-// TryCertificate opens a trial connection to each other node if this node's certificate has been renewed. The open
+// TryCertificate opens a trial connection to each other node if a certificate may have been renewed. The open
 // connections have presented the previous certificate, so only the next restart would otherwise reveal a refusal.
 //
 // If a trial succeeds with other CAs, the earlier connections to that node are replaced. The removal of the previous
 // CA would otherwise close the connections to all nodes at once, and those nodes would elect new leaders.
 func (p *Peers) TryCertificate(ctx context.Context) {
-	if !p.cfg.Trust.Renewed() {
+	if !p.cfg.Trust.MayHaveChanged() {
 		return
 	}
 	for _, b := range p.cfg.Image().Brokers() {
