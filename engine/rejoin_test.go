@@ -281,6 +281,7 @@ func TestClusterReplaced(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := newTestCluster(t, 3)
 		c.topic("t", 3, 3)
+		pass(time.Second) // the nodes exchange their first heartbeats
 		ask := admin.Rejoin{Cluster: "bed", Node: 3, Directory: "new", Level: metadata.LevelNewest}
 		_, err := c.nodes[0].members.ServeRejoin(c.ctx(), ask)
 		if refusal, ok := errors.AsType[*admin.Error](err); !ok || refusal.Kind != "id_in_use" {

@@ -50,7 +50,8 @@ func (m *Manager) checkReplacement(ctx context.Context, r admin.Rejoin) error {
 func checkSpared(img *metadata.Image, node ids.NodeID, up func(ids.NodeID) bool) error {
 	refusal := func(group string, down []ids.NodeID) error {
 		return fmt.Errorf("%s has no majority without node %d while the nodes %v are down: check that %d is the id of "+
-			"the node that has lost its WAL", group, node, down, node)
+			"the node that has lost its WAL, and start those nodes; if they have lost their WAL too, "+
+			"delete the topic or run dyno cluster recover", group, node, down, node)
 	}
 	if down := neededNodes(img.Voters(), node, up); down != nil {
 		return refusal("the metadata", down)

@@ -106,7 +106,8 @@ func (r *run) checkMistake(m mistake) (err error) {
 	if m.cause != "" {
 		r.checkRefusal(m)
 	}
-	return r.t.check(mistakeHarmless, r.correctMistake())
+	r.t.fail(r.t.check(mistakeHarmless, r.correctMistake())) // before the stop of an evicted node fails too
+	return nil
 }
 
 // replaceDisk restarts the mistaken machine with a newly formatted disk.
