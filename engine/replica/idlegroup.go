@@ -134,6 +134,13 @@ func (r *Replica) onQuiet(m *raftpb.Message) bool {
 	return r.quiet
 }
 
+// isLateAppend reports whether m is an append of the current leader with nothing new. Heartbeats overtake the appends
+// that wait for a busy disk.
+func (r *Replica) isLateAppend(m *raftpb.Message) bool {
+	newest := ids.LogIndex(max(m.Commit, m.Index+uint64(len(m.Entries))))
+	return m.Type == raftpb.MsgApp && ids.Term(m.Term) == r.role.Term && newest <= r.commit
+}
+
 // isQuiet reports whether m is a heartbeat that tells a member to stop its ticks (go quiet), or the response to such a
 // heartbeat. Both carry quietContext, because Raft echoes a heartbeat's context. The leader's Raft ignores the echoed
 // context, because it matches no pending read.

@@ -242,6 +242,8 @@ func (r *Replica) Step(m *raftpb.Message) {
 		}
 	case m.Type == raftpb.MsgHeartbeatResp && !isQuiet(m):
 		// Do not resume heartbeats for this response, which may answer a heartbeat from before the group became idle.
+	case r.quiet && r.isLateAppend(m):
+		// The leader may be quiet too, so this follower would hear no heartbeat and start an election.
 	default:
 		r.Wake()
 	}
