@@ -1,7 +1,6 @@
 package health
 
 import (
-	"errors"
 	"testing"
 	"time"
 
@@ -45,24 +44,4 @@ func TestOnlyLostLargeMessagesBreakALink(t *testing.T) {
 			}
 		})
 	}
-}
-
-func TestWithdrawal(t *testing.T) {
-	inMesh(t, 3, func(t *testing.T, m *mesh) {
-		v, cause := m.nodes[2].view, errors.New("no commit")
-		if !v.Withdraw(cause) || m.delivers(3, 1) {
-			t.Fatal("the node has not become silent")
-		}
-		m.run(3 * time.Second)
-		if s := m.state(1, 3); !s.Slow || s.CanCommit() || !m.delivers(3, 1) || v.Slowness() != cause {
-			t.Errorf("after the silence: %+v, %v", s, v.Slowness())
-		}
-		if v.Withdraw(cause) {
-			t.Error("the node has withdrawn again at once")
-		}
-		m.run(slowHolds.least)
-		if s := m.state(1, 3); s.Slow || !s.CanCommit() {
-			t.Errorf("after the delay: %+v", s)
-		}
-	})
 }

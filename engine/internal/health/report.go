@@ -49,6 +49,7 @@ const (
 	limitsReplicas
 	withdrawn      // always together with slow, which an older dyno knows
 	largeLostToYou // the receiver answers no large pings of the sender
+	commitsLate    // see View.NoteLateCommit
 )
 
 func (f flags) has(flag flags) bool { return f&flag != 0 }

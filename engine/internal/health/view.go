@@ -160,6 +160,7 @@ type View struct {
 	clients              Traffic    // as of measuredAt
 	measuredAt           time.Time
 	diskJudge, linkJudge judge
+	lateCommitAt         time.Time
 	withdrawal           withdrawal
 	scratch              []State
 }
@@ -320,6 +321,7 @@ func (v *View) describeSelf(local *Local, now time.Time) {
 	v.own.replicasMax = int64(local.ReplicasMax)
 	v.own.flags = flagIf(local.Stopping, stopping) | flagIf(local.DiskFull, diskFull) |
 		flagIf(local.ReplicasMax > 0, limitsReplicas) | flagIf(v.withdrawal.cause != nil, slow|withdrawn) |
+		flagIf(now.Sub(v.lateCommitAt) < overloadMemory, commitsLate) |
 		flagIf(!local.ProducersFull, producersFit) | flagIf(local.ProducersFull, producersFull) |
 		flagIf(v.diskJudge.slow || v.linkJudge.slow, slow) | flagIf(v.Outdated() != nil, outdated) |
 		flagIf(backlogAt != 0 && now.Sub(v.started)-backlogAt < catchingUpFor, catchingUp)

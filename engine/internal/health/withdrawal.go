@@ -1,6 +1,7 @@
 package health
 
 import (
+	"slices"
 	"sync/atomic"
 	"time"
 )
@@ -16,6 +17,8 @@ const (
 	// withdrawalPause is the least time between the end of a silence and the next one. A silence also stops the groups
 	// that have no majority without this node.
 	withdrawalPause = 5 * time.Second
+	// overloadMemory is how long the cluster counts as overloaded after a late commit.
+	overloadMemory = time.Minute
 )
 
 // withdrawal is the state of a node that has withdrawn. View.mu guards all fields but silentUntil.
@@ -23,6 +26,22 @@ type withdrawal struct {
 	silentUntil atomic.Int64 // since View.started; 0 if the node has never withdrawn
 	cause       error        // nil once the node is trusted again
 	recovery    damper
+}
+
+// NoteLateCommit records that a group which this node leads has waited for a second or more, and has then committed.
+func (v *View) NoteLateCommit() {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.lateCommitAt = time.Now()
+}
+
+// Overloaded reports whether any node has had a late commit lately. The load of one leader also delays other leaders,
+// because they share their followers.
+func (v *View) Overloaded() bool {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	late := func(n *neighbor) bool { return n.reach.works && n.report.has(commitsLate) }
+	return time.Since(v.lateCommitAt) < overloadMemory || slices.ContainsFunc(v.list(), late)
 }
 
 // Withdraw makes the other nodes take over this node's leaderships. It returns false, and does nothing, if the node has

@@ -1,10 +1,12 @@
 package leadership
 
 import (
+	"errors"
 	"sync/atomic"
 	"time"
 
 	"dyno/engine/ids"
+	"dyno/engine/internal/health"
 	"dyno/engine/internal/hosting"
 	"dyno/engine/metadata"
 	"dyno/engine/multiraft"
@@ -33,7 +35,7 @@ func (h *HandOver) round(controller *groupView, led []ledReplica) {
 	if controller != nil {
 		h.metadata.Count(controller.Term)
 	}
-	if !h.cfg.Health.Of(meta.Node).Unfit() || mutant.NoHandOver.On() {
+	if !h.due() || mutant.NoHandOver.On() {
 		h.unfitSince = time.Time{}
 		return
 	}
@@ -54,6 +56,17 @@ func (h *HandOver) round(controller *groupView, led []ledReplica) {
 			budget--
 		}
 	}
+}
+
+// due reports whether the node is unfit for a reason of its own. In an overloaded cluster, the metadata waits behind
+// the records, and would wait on the next leader's node too.
+func (h *HandOver) due() bool {
+	view := h.cfg.Health
+	self := view.Of(h.cfg.Meta.Node)
+	if errors.Is(view.Outdated(), health.ErrOldMetadata) && view.Overloaded() {
+		return self.Slow
+	}
+	return self.Unfit()
 }
 
 // transfer reports whether it has started a transfer.

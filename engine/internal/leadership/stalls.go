@@ -17,32 +17,30 @@ import (
 // group stalls while it has entries to commit and applies none, although a majority of its replicas could do without
 // the leader. If a stall lasts too long, whatever its cause, the node gives up its leaderships (health.View.Withdraw).
 //
-// Overload delays commits too, and another leader would not help. So a stall may last for stallMax, and for longer if
-// other groups of the node have just waited nearly as long and then committed. The shorter blockedStallMax applies if
-// the links to the followers are known to lose records, which rules out overload.
+// Overload delays commits too, without a bound, and another leader would not help. It shows as stalls that end with a
+// commit. So stallMax applies only while no node has had such a stall lately. The shorter blockedStallMax applies if
+// the links to the followers are known to lose records, which overload does not cause.
 
 const (
 	stallMax        = 15 * time.Second
 	blockedStallMax = 3 * time.Second
-	// A stall may last for queueFactor times the longest stall that has ended with a commit in the last queueMemory.
-	queueFactor, queueMemory = 3, time.Minute
 )
 
 // stallHealth is the part of health.View that Stalls uses.
 type stallHealth interface {
 	Of(ids.NodeID) health.State
 	Connected(from, to ids.NodeID) bool
+	NoteLateCommit()
+	Overloaded() bool
 }
 
 // Stalls watches the commits of the groups that a node leads.
 type Stalls struct {
 	Withdrawals atomic.Int64 // any goroutine may read it
 
-	health   stallHealth
-	stalls   map[ids.GroupID]stall
-	queued   time.Duration // the longest recent stall that has ended with a commit
-	queuedAt time.Time
-	unread   time.Duration // for how long the workers have not answered the rounds
+	health stallHealth
+	stalls map[ids.GroupID]stall
+	unread time.Duration // for how long the workers have not answered the rounds
 }
 
 type stall struct {
@@ -104,8 +102,8 @@ func (s *Stalls) observe(g ledGroup, v *groupView, now time.Time) (length time.D
 	status := g.Status()
 	applied := status.Applied
 	st, known := s.stalls[v.group]
-	if known && st.term == v.Term && applied > st.applied {
-		s.noteCommit(st.length, now)
+	if st.length > 0 && st.term == v.Term && applied > st.applied {
+		s.health.NoteLateCommit()
 	}
 	if applied >= status.Last {
 		return 0, false
@@ -126,25 +124,12 @@ func (s *Stalls) observe(g ledGroup, v *groupView, now time.Time) (length time.D
 	if reachable := slices.DeleteFunc(able, blocked); 1+len(reachable) < majority {
 		return length, length >= blockedStallMax
 	}
-	return length, length >= max(stallMax, queueFactor*s.recentQueue(now))
+	return length, length >= stallMax && !s.health.Overloaded()
 }
 
 // forgetUnseen ends the stalls that the current round has not confirmed.
 func (s *Stalls) forgetUnseen(now time.Time) {
 	maps.DeleteFunc(s.stalls, func(_ ids.GroupID, st stall) bool { return !st.seen.Equal(now) })
-}
-
-func (s *Stalls) noteCommit(after time.Duration, now time.Time) {
-	if after >= s.recentQueue(now) {
-		s.queued, s.queuedAt = after, now
-	}
-}
-
-func (s *Stalls) recentQueue(now time.Time) time.Duration {
-	if now.Sub(s.queuedAt) > queueMemory {
-		return 0
-	}
-	return s.queued
 }
 
 // ableFollowers returns the nodes of the other voters that could store and lead, and the size of a majority.

@@ -13,11 +13,11 @@ import (
 // stalledGroup is a group that node 1 leads, and whose last entry is not committed. Replica n is on node n.
 type stalledGroup struct {
 	Stalls
-	view     groupView
-	status   multiraft.Status
-	nodes    [4]health.State
-	isolated bool // the followers do not reach each other
-	now      time.Time
+	view        groupView
+	status      multiraft.Status
+	nodes       [4]health.State
+	isolated    bool // the followers do not reach each other
+	now, lateAt time.Time
 }
 
 func (g *stalledGroup) Replica() ids.ReplicaID             { return 1 }
@@ -25,6 +25,8 @@ func (g *stalledGroup) NodeOf(r ids.ReplicaID) ids.NodeID  { return ids.NodeID(r
 func (g *stalledGroup) Status() multiraft.Status           { return g.status }
 func (g *stalledGroup) Of(n ids.NodeID) health.State       { return g.nodes[n] }
 func (g *stalledGroup) Connected(from, to ids.NodeID) bool { return from == to || !g.isolated }
+func (g *stalledGroup) NoteLateCommit()                    { g.lateAt = g.now }
+func (g *stalledGroup) Overloaded() bool                   { return g.now.Sub(g.lateAt) < time.Minute }
 
 func newStalledGroup() *stalledGroup {
 	g := &stalledGroup{status: multiraft.Status{Applied: 5, Last: 6}, now: time.Unix(0, 0)}
@@ -62,11 +64,12 @@ func TestWhenALeaderGivesUp(t *testing.T) {
 		"unconnected followers":    {func(g *stalledGroup, _ int) { g.isolated = true }, never},
 		"a follower that returns":  {func(g *stalledGroup, s int) { g.nodes[2].Reached = s >= 20 }, 35},
 		"pauses of the process":    {func(g *stalledGroup, _ int) { g.now = g.now.Add(time.Hour) }, 3},
+		"lost records in overload": {func(g *stalledGroup, _ int) { g.loseLarge(); g.NoteLateCommit() }, 3},
 		"a queue of 10 s": {func(g *stalledGroup, s int) {
 			if s == 11 {
 				g.commit()
 			}
-		}, 41},
+		}, 71},
 	} {
 		g, second := newStalledGroup(), 0
 		for ; second < never; second++ {
