@@ -207,6 +207,11 @@ test-long: ## run the tests of make test with more cases, all slow tests, and th
 	DYNO_LONG=1 $(GO) test -p $(PROCS) -count 1 -timeout 60m ./...
 	DYNO_SMALL_LOG=1 $(GO) test -count 1 -timeout 20m ./engine
 
+.PHONY: test-shipped
+test-shipped: ## compare HEAD's service, image and file systems with a plain run in QEMU; needs root; ONLY="service xfs" selects
+	TARGETS=linux/amd64 GO='$(GO)' packaging/package.sh
+	GO='$(GO)' cmd/internal/shipped/boot.sh bin/package/dyno_*_amd64.deb $(ONLY)
+
 .PHONY: crash
 crash: mutants ## simulate CUTS (200) power cuts, kill a broker KILLS (50) times, and run the mutants
 	DYNO_CRASH_SEEDS=$(CUTS) $(GO) test -count 1 -timeout 30m -run 'Crash|PowerCut' ./engine/ ./engine/store/ ./engine/internal/reclaim/ ./wal/...
