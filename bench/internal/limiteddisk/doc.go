@@ -17,5 +17,6 @@
 // All settings belong to the loop device, and disappear when the device is removed. The kernel detaches the device and
 // frees the image after the last use. Each disk has a keeper, which is a child process that serves the queue and
 // removes the mount and the device when the lab exits for any reason. If the keeper is killed too, Sweep finds the disk
-// by its claim, a file in /run/dyno-disks that the lab and the keeper have locked.
+// by its claim, a file in /run/dyno-disks that the lab and the keeper have locked. The loop devices have numbers from
+// 7100.
 package limiteddisk
