@@ -72,7 +72,9 @@ spec:
     matchLabels: {app: dyno}
   template:
     metadata:
-      labels: {app: dyno}
+      # Istio's ambient mesh tunnels all ports through port 15008, which the NetworkPolicy could only block or open as a
+      # whole. The brokers therefore stay outside the mesh and its encryption; secure.yaml adds TLS.
+      labels: {app: dyno, istio.io/dataplane-mode: none}
     spec:
       # Longer than a broker needs to transfer its leaderships and close its WAL.
       terminationGracePeriodSeconds: 120
