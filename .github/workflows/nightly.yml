@@ -13,4 +13,4 @@ jobs:
   nightly:
     uses: ./.github/workflows/ci.yml
     with:
-      parts: '["full_tests", "full_race", "full_simulation", "age", "crash", "fuzz", "stress", "clients", "conformance"]'
+      parts: '["full_tests", "full_race", "full_simulation", "age", "crash", "fuzz", "stress", "clients", "conformance", "shipped"]'
