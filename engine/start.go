@@ -256,7 +256,8 @@ func (n *Node) openLog() error {
 		Salvage: n.peers != nil || n.cfg.WAL.Salvage, Notice: walNotices(n.events),
 		Progress:  func(done, total int64) { life.SetProgress("reading the log: %d of %d MB", done/1e6, total/1e6) },
 		HeadBytes: partition.ReplayBytes, HeadsBytesMax: n.headsBytes(),
-		QueueBytesMax: n.cfg.reserves().InFlightBytes(),
+		// A worker's pass may exceed its limit by one message. A full queue would block the worker and its heartbeats.
+		QueueBytesMax: n.cfg.reserves().InFlightBytes() + n.cfg.reserves().MessageBytes(),
 		WriteBytesMax: n.memory.Frame, OversizeBytesMax: entryBytesMax + pieceSlackBytes,
 	})
 	if errors.Is(err, wal.ErrCorrupt) {
