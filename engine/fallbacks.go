@@ -13,9 +13,7 @@ func (n *Node) watchFallbacks() *fallback.Reporter {
 		return nil
 	}
 	checkSocketOptions()
-	r := fallback.NewReporter(n.logger)
-	n.onClose(func() error { r.LogNew(); return nil })
-	return r
+	return fallback.NewReporter(n.logger)
 }
 
 // checkSocketOptions tries the options that connections set without checking the result.

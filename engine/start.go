@@ -142,6 +142,7 @@ func openOnce(c Config) (*Node, error) {
 	n.life.SetServing(true)
 	n.disk.Start()
 	n.logSizing()
+	n.onClose(func() error { n.fallbacks.LogNew(); return nil }) // a start that fails prints only its error
 	n.logger.Info("serving", "cluster", n.dir.ClusterID, "kafka", n.KafkaAddr(), "admin", n.AdminAddr())
 	return n, nil
 }
