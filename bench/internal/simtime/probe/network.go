@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -65,9 +66,16 @@ func (h *host) Listen(addr string) (net.Listener, error) {
 	return l, nil
 }
 
+// namePrefix turns an IP address into the host name that resolves to it.
+const namePrefix = "host-"
+
+func (h *host) LookupHost(_ context.Context, name string) ([]string, error) {
+	return []string{strings.TrimPrefix(name, namePrefix)}, nil
+}
+
 func (h *host) Dial(_ context.Context, addr string) (net.Conn, error) {
 	time.Sleep(jitter(h.rng, wire.RoundTrip))
-	l := h.net[addr]
+	l := h.net[strings.TrimPrefix(addr, namePrefix)]
 	if l == nil || l.closed || h.dead || len(l.conns) == backlog {
 		return nil, opError("dial", os.NewSyscallError("connect", syscall.ECONNREFUSED))
 	}

@@ -22,11 +22,11 @@ import (
 // pastWAL bytes are more than tinyWAL holds.
 const pastWAL = 1 << 20
 
-// addNode registers and starts the next node.
+// addNode registers and starts the next node, which the other nodes reach by its name.
 func (l *mixedLoad) addNode() error {
 	first := l.nodes[0].cfg
 	n := l.newNode(first.WAL, first.Peers[:1:1])
-	n.cfg.Peers = append(n.cfg.Peers, engine.Peer{Node: ids.NodeID(len(l.nodes)), Raft: n.cfg.RaftAddr})
+	n.cfg.Peers = append(n.cfg.Peers, engine.Peer{Node: ids.NodeID(len(l.nodes)), Raft: namePrefix + n.cfg.RaftAddr})
 	if err := l.post(fmt.Sprint("/cluster/add-node?node=", len(l.nodes))); err != nil {
 		return err
 	}
