@@ -62,6 +62,13 @@ func (w *window) add(o window) {
 	w.writes, w.reads, w.commits = w.writes+o.writes, w.reads+o.reads, w.commits+o.commits
 }
 
+// mostlyIdle reports whether the window includes a pause in the work. Only an operation ends a window, so the last
+// window before a pause lasts until the work resumes.
+func (w *window) mostlyIdle() bool { return w.length >= quietAfter+2*w.stall }
+
+// showsStall reports whether the disk has delayed the window's work, so that the window's rate measures the disk.
+func (w *window) showsStall() bool { return w.stall >= stallMin && !w.mostlyIdle() }
+
 func (w *window) rate(readPrice float64) float64 {
 	return (w.writes + readPrice*w.reads) / w.length.Seconds()
 }
@@ -116,7 +123,7 @@ func (l *limit) judge(w window) {
 	l.committed += weight * (w.commits/w.length.Seconds() - l.committed)
 	l.occupied += weight * (w.committing.Seconds()/w.length.Seconds() - l.occupied)
 	l.age, l.holdLeft = l.age+w.length, l.holdLeft-w.length
-	if w.stall >= stallMin {
+	if w.showsStall() {
 		l.stalling, l.sinceCut = l.stalling+w.length, l.sinceCut+1
 		l.stalled.add(w)
 		l.judgeStall(w)

@@ -96,6 +96,23 @@ func TestHiccupsAreNoLimit(t *testing.T) {
 	}
 }
 
+// A load that comes and goes can have a hiccup just before a pause, and another just after it. The rate of these two
+// windows is that of the pause.
+func TestPauseBetweenHiccupsIsNoLimit(t *testing.T) {
+	for _, pause := range []time.Duration{time.Second, time.Minute} {
+		l := newLimit(0)
+		hiccup := commitWindow(rate/2, 0.1)
+		hiccup.stall = 2 * stallMin
+		beforePause := hiccup
+		beforePause.length += pause
+		l.judge(beforePause)
+		l.judge(hiccup)
+		if l.known || l.rate < rateInitial {
+			t.Errorf("after a pause of %v, the limit is %.3g (known: %v)", pause, l.rate, l.known)
+		}
+	}
+}
+
 // Reads with their own limit come in bursts. One short stall between two bursts must not restore their full price.
 func TestShortStallKeepsTheReadPrice(t *testing.T) {
 	for price, want := range map[float64]float64{0.13: 0.13, 0.7: 1} {

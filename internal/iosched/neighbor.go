@@ -56,7 +56,7 @@ func (n *neighbor) judge(w window, limit float64, held bool) {
 			*mean += weight
 		}
 	}
-	average(&n.stalled, w.stall >= stallMin && w.length < quietAfter+2*w.stall) // a longer window was mostly idle
+	average(&n.stalled, w.showsStall())
 	average(&n.held, held)
 	n.paced += 2 * weight * (w.rate(1) - n.paced)
 	n.commits += 2 * weight * (w.commits/w.length.Seconds() - n.commits)

@@ -430,7 +430,7 @@ func (s *Scheduler) advance(now time.Duration) {
 	s.limit.judge(*w)
 	s.neighbor.judge(*w, s.limit.rate, max(s.fairWaited, s.commits.limited) >= s.windowStart)
 	delayed := w.stall >= stallMin && w.commits > 0 || s.commits.spaced >= s.windowStart || s.fairWaiting()
-	if s.limit.known && delayed && w.length < quietAfter+w.stall { // a longer window was mostly idle
+	if s.limit.known && delayed && !w.mostlyIdle() {
 		s.saturated += w.length
 	}
 	*w, s.windowStart = window{}, now
