@@ -10,9 +10,9 @@ import (
 
 const (
 	collectEvery = time.Second
-	// startDelay is how long the first record is delayed so that live consumers can connect, and so that all agents
+	// startDelayMax is how long the first record is delayed so that live consumers can connect, and so that all agents
 	// learn the start time before it arrives.
-	startDelay = 300 * time.Millisecond
+	startDelayMax = 300 * time.Millisecond
 )
 
 // collector is the part of a session that follows the running load. Its goroutine owns the fields below the times until

@@ -82,7 +82,7 @@ func (s *session) openWindow(ctx context.Context) error {
 	cfg := s.cfg
 	if s.earlier.rounds > 0 {
 		s.events.follow(s.layout, s.lead)
-		resume := s.clk.now() + int64(startDelay)
+		resume := s.clk.now() + int64(startDelayMax)
 		return s.crew.tell(ctx, windowStep{s.start, s.warmEnd, s.steered.End, resume, s.faultTimes})
 	}
 	s.tally = newTally()
@@ -99,10 +99,7 @@ func (s *session) openWindow(ctx context.Context) error {
 	if cfg.Warmup == 0 {
 		s.warm = s.takeMark()
 	}
-	s.start = s.clk.now()
-	if cfg.consumes() || len(cfg.Agents) > 0 {
-		s.start += int64(startDelay) + s.crew.startMargin()
-	}
+	s.start = s.clk.now() + int64(cfg.startDelay()) + s.crew.startMargin()
 	s.warmEnd, s.heard = s.start+int64(cfg.Warmup), s.start
 	if cfg.Duration > 0 {
 		s.steered.End = s.warmEnd + int64(cfg.Duration)
@@ -122,6 +119,20 @@ func (s *session) openWindow(ctx context.Context) error {
 	}
 	s.backlog = &backlog{cfg: cfg, from: s.warmEnd, events: s.events}
 	return s.steer(s.backlog.next(s.start, 0, &s.tally.sum))
+}
+
+// startDelay returns how long the first record is delayed. Agents wait less before a short warm-up, because a
+// comparison has hundreds of such runs, and the warm-up absorbs the late start of an agent.
+func (c *Config) startDelay() time.Duration {
+	switch {
+	case c.consumes():
+		return startDelayMax
+	case len(c.Agents) == 0:
+		return 0
+	case c.Warmup > 0:
+		return min(c.Warmup/4, startDelayMax)
+	}
+	return startDelayMax
 }
 
 func (s *session) markAfterWarmup() {

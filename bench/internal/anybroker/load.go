@@ -144,7 +144,8 @@ func DropCurve(c *loadgen.Config) (peak float64) {
 }
 
 // ShortRun returns the shortest warm-up and window that suit the workload. A window holds at least 100 records if that
-// takes at most 5 seconds, and whole periods of the workload.
+// takes at most 5 seconds, and whole periods of the workload. A machine's speed varies from second to second, so the
+// closer the runs of the two sides follow each other, the less noise remains in their difference.
 func (l *Load) ShortRun() (warmup, window time.Duration) {
 	c := &l.Config
 	if c.Profile.Arrivals == loadgen.Burst {
@@ -155,15 +156,12 @@ func (l *Load) ShortRun() (warmup, window time.Duration) {
 	if c.Rate > 0 {
 		window = max(window, time.Duration(min(100/c.Rate, 5)*1e3)*time.Millisecond)
 	}
-	if l.Agents > 0 {
-		window = max(window, 2*agentOverhead)
-	}
 	return window / 5, window
 }
 
 // agentOverhead is about the time that agents need to start a run together, and to deliver its records for
 // verification.
-const agentOverhead = 500 * time.Millisecond
+const agentOverhead = 250 * time.Millisecond
 
 // RunTime estimates how long a run takes. Call it after Prepare.
 func (l *Load) RunTime() time.Duration {
