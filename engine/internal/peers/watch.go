@@ -27,7 +27,12 @@ var (
 func (w *Watch) Check(p *Peers, log *slog.Logger) {
 	stats := p.Stats()
 	for _, peer := range stats.Peers {
-		problem.Attempt(log, problem.PeerFailing, fmt.Sprint("connect to node ", peer.Node), p.checkConnection(peer))
+		operation, err := fmt.Sprint("connect to node ", peer.Node), p.checkConnection(peer)
+		if errors.Is(err, health.ErrLargeLost) { // a test has already confirmed this failure
+			problem.Note(log, problem.PeerFailing, operation, err)
+		} else {
+			problem.Attempt(log, problem.PeerFailing, operation, err)
+		}
 	}
 	w.checkCounters(log, stats, p.Gossip.Stats())
 }
