@@ -33,6 +33,9 @@ func (n *Node) checkSelf(ctx context.Context) {
 	n.fallbacks.LogNew()
 	problem.Attempt(n.logger, problem.ReplicaStopped, "replicate", n.checkReplicas())
 	if n.peers != nil {
+		if n.indexBudget.Refuses() { // the leaders' commits wait for this node's offloader
+			n.health.NoteLateCommit()
+		}
 		n.health.Refresh()
 		n.health.LogChanges()
 		var late error // the status already names a missing majority, a node that is down, and a stalled disk

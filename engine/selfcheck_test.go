@@ -103,7 +103,7 @@ func TestLeaderWithHungWorkerStepsDown(t *testing.T) {
 		defer blocked.Wait()
 		defer close(release)
 		blocked.Go(func() { _ = group.Call(t.Context(), func() { <-release }) })
-		pass(22 * time.Second)
+		pass(15 * time.Second)
 		if leader, _ := c.nodes[0].replicas.Get(group.ID()).Leader(); leader != 1 && leader != 2 {
 			t.Errorf("node %d leads", leader)
 		}

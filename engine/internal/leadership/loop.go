@@ -75,7 +75,7 @@ func NewLoop(cfg *Config, registration Registration) *Loop {
 	l := &Loop{cfg: cfg}
 	l.Disk.cfg, l.Disk.registration, l.HandOver.cfg = cfg, registration, cfg
 	l.isr = isrTracker{cfg: cfg, lags: &l.Lags}
-	l.Stalls.health, l.Stalls.stalls = cfg.Health, map[ids.GroupID]stall{}
+	l.Stalls.health, l.Stalls.waits = cfg.Health, map[ids.GroupID]wait{}
 	return l
 }
 

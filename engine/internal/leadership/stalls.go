@@ -1,6 +1,7 @@
 package leadership
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -14,16 +15,18 @@ import (
 )
 
 // Raft keeps a leader for as long as its heartbeats are answered. This file judges a leader by its work instead. A
-// group stalls while it has entries to commit and applies none, although a majority of its replicas could do without
-// the leader. If a stall lasts too long, whatever its cause, the node gives up its leaderships (health.View.Withdraw).
+// group stalls while it has work and completes none, although a majority of its replicas could do without the leader.
+// After stallMax, whatever the cause, the node gives up its leaderships (health.View.Withdraw).
 //
-// Overload delays commits too, without a bound, and another leader would not help. It shows as stalls that end with a
-// commit. So stallMax applies only while no node has had such a stall lately. The shorter blockedStallMax applies if
-// the links to the followers are known to lose records, which overload does not cause.
+// The only excuse is a queue, which delays commits without a bound, and which another leader would have too. Either the
+// cluster is overloaded, which shows as waits that end with a commit, or the majority needs a follower that is still
+// catching up. A queue cannot explain a stall if no records reach the followers.
 
 const (
-	stallMax        = 15 * time.Second
-	blockedStallMax = 3 * time.Second
+	stallMax = 5 * time.Second
+	// gapMax is the most that the time between two rounds adds to a stall. A long gap can be a pause of this process,
+	// so one gap alone never completes a stall.
+	gapMax = stallMax - roundInterval
 )
 
 // stallHealth is the part of health.View that Stalls uses.
@@ -38,16 +41,18 @@ type stallHealth interface {
 type Stalls struct {
 	Withdrawals atomic.Int64 // any goroutine may read it
 
-	health stallHealth
-	stalls map[ids.GroupID]stall
-	unread time.Duration // for how long the workers have not answered the rounds
+	health     stallHealth
+	waits      map[ids.GroupID]wait
+	unanswered time.Duration // the stall of the workers; see missRound
 }
 
-type stall struct {
+// wait describes a group that has entries to commit.
+type wait struct {
 	term    ids.Term
 	applied ids.LogIndex
-	length  time.Duration
 	seen    time.Time
+	late    bool          // two rounds have seen the same wait
+	stall   time.Duration // for how long the other replicas have been able to do without the leader
 }
 
 // ledGroup is the part of multiraft.Group that Stalls uses.
@@ -61,16 +66,18 @@ type ledGroup interface {
 // controller.
 func (s *Stalls) round(cfg *Config, controller *groupView, led []ledReplica) {
 	now := time.Now()
-	s.unread = 0
+	s.unanswered = 0
 	var name string
 	var stalled time.Duration
 	for _, r := range led {
-		if length, tooLong := s.observe(r.Group, r.view, now); tooLong && length > stalled {
+		length, tooLong := s.observe(r.Group, r.view, now)
+		if tooLong && length > stalled {
 			name, stalled = fmt.Sprintf("%s/%d", r.Name, r.Number), length
 		}
 	}
 	if controller != nil {
-		if length, tooLong := s.observe(cfg.Meta.Group, controller, now); tooLong {
+		length, tooLong := s.observe(cfg.Meta.Group, controller, now)
+		if tooLong {
 			name, stalled = "the metadata", length
 		}
 	}
@@ -81,12 +88,12 @@ func (s *Stalls) round(cfg *Config, controller *groupView, led []ledReplica) {
 	}
 }
 
-// missRound records that a worker has not answered for roundTimeout. Its groups commit nothing, and the followers of an
-// idle group hold no election while the node sends heartbeats.
+// missRound judges a round that a Raft worker has not answered within roundTimeout. The worker's groups commit nothing,
+// and the followers of an idle group hold no election while the node sends heartbeats.
 func (s *Stalls) missRound(cfg *Config) {
-	s.unread += roundTimeout
-	if s.unread >= stallMax && !cfg.Health.Of(cfg.Meta.Node).Withdrawn {
-		s.withdraw(cfg, fmt.Errorf("a Raft worker has not responded for %v", s.unread))
+	tooLong := s.observeMissedRound(cfg.Meta.OtherNodes())
+	if tooLong && !cfg.Health.Of(cfg.Meta.Node).Withdrawn {
+		s.withdraw(cfg, errors.New("a Raft worker does not respond"))
 	}
 }
 
@@ -100,52 +107,81 @@ func (s *Stalls) withdraw(cfg *Config, cause error) {
 // observe records the state of one group, and returns for how long the group has stalled.
 func (s *Stalls) observe(g ledGroup, v *groupView, now time.Time) (length time.Duration, tooLong bool) {
 	status := g.Status()
-	applied := status.Applied
-	st, known := s.stalls[v.group]
-	if st.length > 0 && st.term == v.Term && applied > st.applied {
+	w, known := s.waits[v.group]
+	known = known && w.term == v.Term
+	if known && w.late && status.Applied > w.applied {
 		s.health.NoteLateCommit()
 	}
-	if applied >= status.Last {
+	if status.Applied >= status.Last {
 		return 0, false
 	}
-	if !known || st.term != v.Term || st.applied != applied {
-		s.stalls[v.group] = stall{term: v.Term, applied: applied, seen: now}
+	if !known || status.Applied != w.applied {
+		s.waits[v.group] = wait{term: v.Term, applied: status.Applied, seen: now}
 		return 0, false
 	}
-	able, majority := s.ableFollowers(g, v)
+	followers, majority := responsiveFollowers(g, v)
+	w.stall = s.extend(w.stall, now.Sub(w.seen), followers, majority)
+	w.seen, w.late = now, true
+	s.waits[v.group] = w
+	return w.stall, w.stall >= stallMax && !s.waitsInQueue(g, v, majority)
+}
+
+// observeMissedRound is observe for the groups of a worker that does not answer. Their members cannot be read, so any
+// two other nodes stand for a majority. A queue is no excuse, because a worker never waits for a disk or a peer.
+func (s *Stalls) observeMissedRound(otherNodes []ids.NodeID) (tooLong bool) {
+	s.unanswered = s.extend(s.unanswered, roundTimeout, otherNodes, ids.Majority(3))
+	return s.unanswered >= stallMax
+}
+
+// extend adds the time since the previous round to a stall. It returns 0 unless the given nodes include a connected
+// majority that could commit. It modifies the list.
+func (s *Stalls) extend(stall, elapsed time.Duration, nodes []ids.NodeID, majority int) time.Duration {
+	able := slices.DeleteFunc(nodes, func(n ids.NodeID) bool { return !s.health.Of(n).CanCommit() })
 	if !s.includeMajority(able, majority) {
-		return 0, false
+		return 0
 	}
-	st.length += min(now.Sub(st.seen), roundTimeout) // a longer time means that this process was paused
-	st.seen = now
-	s.stalls[v.group] = st
-	length = st.length
-	blocked := func(n ids.NodeID) bool { return !s.health.Of(n).ExchangesRecords() }
-	if reachable := slices.DeleteFunc(able, blocked); 1+len(reachable) < majority {
-		return length, length >= blockedStallMax
-	}
-	return length, length >= stallMax && !s.health.Overloaded()
+	return stall + min(elapsed, gapMax)
 }
 
-// forgetUnseen ends the stalls that the current round has not confirmed.
+// waitsInQueue reports whether a queue explains the stall of a group.
+func (s *Stalls) waitsInQueue(g ledGroup, v *groupView, majority int) bool {
+	receiving, caughtUp := 1, 1 // both counts include the leader
+	for _, m := range v.Members {
+		if m.Learner || m.ID == g.Replica() {
+			continue
+		}
+		node := s.health.Of(g.NodeOf(m.ID))
+		if node.CanCommit() && node.ExchangesRecords() {
+			receiving++
+		}
+		if v.mayLead(m.ID) && !node.CatchingUp {
+			caughtUp++
+		}
+	}
+	if receiving < majority {
+		return false
+	}
+	return caughtUp < majority || s.health.Overloaded()
+}
+
+// forgetUnseen ends the waits that the current round has not confirmed.
 func (s *Stalls) forgetUnseen(now time.Time) {
-	maps.DeleteFunc(s.stalls, func(_ ids.GroupID, st stall) bool { return !st.seen.Equal(now) })
+	maps.DeleteFunc(s.waits, func(_ ids.GroupID, w wait) bool { return !w.seen.Equal(now) })
 }
 
-// ableFollowers returns the nodes of the other voters that could store and lead, and the size of a majority.
-func (s *Stalls) ableFollowers(g ledGroup, v *groupView) (able []ids.NodeID, majority int) {
+// responsiveFollowers returns the nodes of the other voters that answer the leader, and the size of a majority.
+func responsiveFollowers(g ledGroup, v *groupView) (nodes []ids.NodeID, majority int) {
 	voters := 0
 	for _, m := range v.Members {
 		if m.Learner {
 			continue
 		}
 		voters++
-		node := s.health.Of(g.NodeOf(m.ID))
-		if m.ID != g.Replica() && node.CanCommit() && m.Silent <= responsiveTicks {
-			able = append(able, node.Node)
+		if m.ID != g.Replica() && m.Silent <= responsiveTicks {
+			nodes = append(nodes, g.NodeOf(m.ID))
 		}
 	}
-	return able, ids.Majority(voters)
+	return nodes, ids.Majority(voters)
 }
 
 // includeMajority reports whether one of the nodes reaches a majority among them.
