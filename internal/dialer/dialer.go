@@ -1,5 +1,5 @@
-// Package dialer lets a context replace the network that the load generator dials. A test can thereby run the
-// production code on an in-memory network, and on the simulated clock of testing/synctest.
+// Package dialer lets a context replace the network that the load generator and the commands dial. A test can thereby
+// run the production code on an in-memory network, and on the simulated clock of testing/synctest.
 package dialer
 
 import (

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"dyno/cmd/internal/exitcode"
+	"dyno/internal/dialer"
 )
 
 // notFoundBody is the response of net/http for an unknown path.
@@ -41,7 +42,7 @@ func (c *Client) Request(ctx context.Context, method, path string, query url.Val
 		return nil, exitcode.Errorf(exitcode.Usage, "--admin %q: want host:port", c.Admin)
 	}
 	req.Close = true // leave no idle connection and no goroutine behind
-	client, login := c.connect(&http.Transport{Proxy: http.ProxyFromEnvironment})
+	client, login := c.connect(&http.Transport{Proxy: http.ProxyFromEnvironment, DialContext: dialer.From(ctx)})
 	resp, err := client.Do(req)
 	if err != nil {
 		err = cmp.Or(login.refused, fmt.Errorf("failed to send request to %s: %w", c.Admin, err))

@@ -22,6 +22,10 @@ const (
 	// planAttempts is how many times in a row the cluster may reject a rebalance request before RemoveNode fails.
 	// RemoveNode retries because the cluster may have just started an automatic rebalance.
 	planAttempts = 3
+	// removalDelay is the time in which an operator can cancel a removal that looks like a typing error.
+	removalDelay = 10 * time.Second
+	// stateFenced is the value of engine.BrokerStatus.State for a node that is down.
+	stateFenced = "fenced"
 )
 
 // Upgrade raises the cluster level, and prints the response.
@@ -52,11 +56,15 @@ func (c *Client) ReplaceNode(ctx context.Context, old, with int32) error {
 	} else if err == nil {
 		err = c.AddNode(ctx, with)
 	}
-	for err == nil && (b == nil || b.State != engine.StateServing) {
+	for awaited := ""; err == nil && (b == nil || b.State != engine.StateServing); {
 		if b != nil && b.State == engine.StateEmptied {
 			return exitcode.Errorf(exitcode.Usage,
 				"node %d was emptied and accepts no replicas; to let it accept replicas, run: "+
 					"dyno cluster rebalance --cancel", with)
+		}
+		if b != nil && b.State != awaited {
+			awaited = b.State
+			fmt.Fprintf(c.Progress, "waiting until node %d serves; its state is %s\n", with, awaited)
 		}
 		if err = pause(ctx); err == nil {
 			_, b, err = c.nodeStatus(ctx, with)
@@ -70,6 +78,9 @@ func (c *Client) ReplaceNode(ctx context.Context, old, with int32) error {
 
 // RemoveNode moves all replicas off a node, waits until the node is empty, and then removes it from the cluster.
 func (c *Client) RemoveNode(ctx context.Context, node int32) error {
+	if err := c.checkRemoval(ctx, node); err != nil {
+		return err
+	}
 	empty := c.rebalanceQuery(Rebalance{Empty: []string{fmt.Sprint(node)}})
 	for reported, planned, rejected := 0, false, 0; ; {
 		s, b, err := c.nodeStatus(ctx, node)
@@ -105,6 +116,34 @@ func (c *Client) RemoveNode(ctx context.Context, node int32) error {
 			return err
 		}
 	}
+}
+
+// checkRemoval warns if the node runs while another node is down, because the operator may then mean the other node.
+// It also pauses, because the removal of a node with little data would leave no time to react.
+func (c *Client) checkRemoval(ctx context.Context, node int32) error {
+	s, b, err := c.nodeStatus(ctx, node)
+	if err != nil || b == nil || b.State != engine.StateServing {
+		return err
+	}
+	down := downNodes(s)
+	if len(down) == 0 {
+		return nil
+	}
+	fmt.Fprintf(c.Progress, "warning: node %d is running, and the nodes that are down are %s; "+
+		"the removal of node %[1]d begins in %[3]v unless you press Ctrl-C\n", node, formatNodes(down), removalDelay)
+	if !sleep.For(ctx, removalDelay) {
+		return exitcode.Errorf(exitcode.Unavailable, "interrupted: node %d was not changed", node)
+	}
+	return nil
+}
+
+func downNodes(s *engine.ClusterStatus) (down []ids.NodeID) {
+	for _, b := range s.Brokers {
+		if b.State == stateFenced {
+			down = append(down, b.Node)
+		}
+	}
+	return down
 }
 
 // deregister removes a node that has no replicas. It waits until the node has left the cluster, because until then the

@@ -122,7 +122,7 @@ func (l *layout) plan(req admin.Rebalance, s sizes, bestEffort bool, rate int64)
 		}
 		if !bestEffort && slices.Contains(req.Empty, node.Node) && node.After.Replicas > 0 {
 			return nil, plan, fmt.Errorf("%w: %d replicas of node %d have nowhere to go, in %s: each partition needs "+
-				"as many other nodes as it has replicas, and a majority of its replicas must be up",
+				"as many other running nodes as it has replicas, and a majority of its replicas must be up",
 				ErrRebalance, node.After.Replicas, node.Node, l.topicsLeftOn(node.Node, moves))
 		}
 	}
