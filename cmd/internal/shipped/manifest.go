@@ -17,45 +17,81 @@ type object struct {
 }
 
 type pod struct {
-	Security     security `yaml:"securityContext"`
-	GraceSeconds int      `yaml:"terminationGracePeriodSeconds"`
+	Security     podSecurity `yaml:"securityContext"`
+	GraceSeconds int         `yaml:"terminationGracePeriodSeconds"`
 	Containers   []container
 }
 
 type container struct {
 	Image         string
 	Command, Args []string
-	Security      security `yaml:"securityContext"`
+	Env           []struct{ Name string }
+	Security      containerSecurity `yaml:"securityContext"`
 	Resources     struct{ Limits limits }
-	Mounts        []struct {
-		Name string
-		Path string `yaml:"mountPath"`
-	} `yaml:"volumeMounts"`
+	Mounts        []mount `yaml:"volumeMounts"`
 }
 
-// security and limits refuse unknown keys, so that the suite cannot ignore a new restriction.
-type security struct {
+// The following types refuse unknown keys, so that the suite cannot ignore a new restriction.
+
+type podSecurity struct {
 	NonRoot       bool                  `yaml:"runAsNonRoot"`
 	User          int                   `yaml:"runAsUser"`
 	Group         int                   `yaml:"runAsGroup"`
 	FSGroup       int                   `yaml:"fsGroup"`
 	FSGroupPolicy string                `yaml:"fsGroupChangePolicy"`
 	Seccomp       struct{ Type string } `yaml:"seccompProfile"`
-	Escalation    bool                  `yaml:"allowPrivilegeEscalation"`
-	ReadOnlyRoot  bool                  `yaml:"readOnlyRootFilesystem"`
-	Capabilities  struct{ Drop []string }
+}
+
+type containerSecurity struct {
+	Escalation   bool `yaml:"allowPrivilegeEscalation"`
+	ReadOnlyRoot bool `yaml:"readOnlyRootFilesystem"`
+	Capabilities struct{ Drop []string }
 }
 
 type limits struct{ Memory string }
 
-func (s *security) UnmarshalYAML(text []byte) error {
-	type fields security
+type mount struct {
+	Name string
+	Path string `yaml:"mountPath"`
+}
+
+func (s *podSecurity) UnmarshalYAML(text []byte) error {
+	type fields podSecurity
+	return yaml.UnmarshalWithOptions(text, (*fields)(s), yaml.Strict())
+}
+
+func (s *containerSecurity) UnmarshalYAML(text []byte) error {
+	type fields containerSecurity
 	return yaml.UnmarshalWithOptions(text, (*fields)(s), yaml.Strict())
 }
 
 func (l *limits) UnmarshalYAML(text []byte) error {
 	type fields limits
 	return yaml.UnmarshalWithOptions(text, (*fields)(l), yaml.Strict())
+}
+
+func (m *mount) UnmarshalYAML(text []byte) error {
+	type fields mount
+	return yaml.UnmarshalWithOptions(text, (*fields)(m), yaml.Strict())
+}
+
+// variables has the value that the suite gives to each variable of the container.
+var variables = map[string]string{"POD_IP": "127.0.0.1", "NAMESPACE": "default", "CLUSTER_ID": "shipped"}
+
+// check returns an error if runCommand would not run the pod as Kubernetes does.
+func (p pod) check() error {
+	if len(p.Containers) != 1 || len(p.Containers[0].Command) == 0 {
+		return errors.New("want one container with a command")
+	}
+	if p.Security.Seccomp.Type != "RuntimeDefault" || p.Security.User == 0 {
+		return errors.New("want the default seccomp profile, and a user other than root")
+	}
+	for _, v := range p.Containers[0].Env {
+		if variables[v.Name] == "" {
+			return fmt.Errorf("the suite has no value for the variable %s", v.Name)
+		}
+	}
+	return nil
 }
 
 const configDir = "/run/config"
@@ -71,8 +107,8 @@ func imageEnvironment(manifest string) (environment, error) {
 		objects[o.Kind] = o
 	}
 	p := objects["StatefulSet"].Spec.Template.Spec
-	if len(p.Containers) != 1 || len(p.Containers[0].Command) == 0 || p.Security.Seccomp.Type != "RuntimeDefault" {
-		return environment{}, errors.New("read the manifest: want one container with a command and the default filter")
+	if err := p.check(); err != nil {
+		return environment{}, fmt.Errorf("read the manifest: %w", err)
 	}
 	c := p.Containers[0]
 	prepare := script(mountNew("ext4"), fmt.Sprint("chgrp ", p.Security.FSGroup, " ", dataDir), "chmod g+rwxs "+dataDir,
@@ -97,8 +133,10 @@ func (p pod) runCommand() string {
 	c := p.Containers[0]
 	words := []string{
 		"podman run --detach --replace --name dyno --log-driver k8s-file --network host --hostname dyno-0",
-		"-e POD_IP=127.0.0.1 -e NAMESPACE=default -e CLUSTER_ID=shipped",
 		fmt.Sprintf("--user %d:%d --group-add %d", p.Security.User, p.Security.Group, p.Security.FSGroup),
+	}
+	for _, v := range c.Env {
+		words = append(words, "-e", v.Name+"="+variables[v.Name])
 	}
 	if c.Security.ReadOnlyRoot {
 		words = append(words, "--read-only --read-only-tmpfs=false")

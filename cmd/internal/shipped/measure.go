@@ -62,6 +62,9 @@ func measure(e environment) (c counts, err error) {
 	if min(c.write, c.coldRead) < records*recordBytes/2 {
 		return c, errors.New("count the bytes: most records were not charged to the disk")
 	}
+	if c.warmRead > c.coldRead/10 { // a comparison would miss a fault that the plain run has too
+		return c, errors.New("count the bytes: reads from the page cache were charged to the disk")
+	}
 	var list string
 	c.failedCalls, list, err = failedCalls()
 	fmt.Printf("  failed system calls: %.0f;%s\n", c.failedCalls, list)

@@ -23,8 +23,15 @@ func TestContainerFollowsTheManifest(t *testing.T) {
 			t.Errorf("the command lacks %q: %v: %s", want, err, e.start)
 		}
 	}
-	for known, unknown := range map[string]string{"runAsNonRoot": "procMount", "limits: {": "limits: {cpu: 1, "} {
-		if _, err := imageEnvironment(strings.Replace(manifest, known, unknown, 1)); err == nil {
+	for known, unknown := range map[string]string{
+		"runAsNonRoot":                    "procMount",
+		"limits: {":                       "limits: {cpu: 1, ",
+		"allowPrivilegeEscalation: false": "runAsUser: 7",
+		"runAsUser: 1000":                 "runAsUser: 0",
+		"- name: NAMESPACE":               "- name: GOMEMLIMIT",
+		"mountPath: /data":                "mountPath: /data, readOnly: true",
+	} {
+		if _, err := imageEnvironment(strings.ReplaceAll(manifest, known, unknown)); err == nil {
 			t.Errorf("the restriction %q was ignored", unknown)
 		}
 	}
