@@ -7,7 +7,8 @@ const storageRemedy = "raise the ephemeral-storage of a broker with --pod-templa
 
 // remedies lists parts of the messages with which a cluster refuses or ends a pod, and the setting that helps.
 var remedies = []struct{ symptom, remedy string }{
-	{"ImagePull", "if the registry is private, name an account that has its pull secret with --kubernetes-account"},
+	{"ImagePull", "if the registry is private, name an account that has its pull secret with --kubernetes-account; " +
+		"if the --pod-template has imagePullSecrets, they replace those of the account"},
 	{"ephemeral local storage", storageRemedy},
 	{"local ephemeral storage", storageRemedy},
 	{"low on resource: ephemeral-storage", storageRemedy},
