@@ -27,7 +27,7 @@ jobs:
     timeout-minutes: ${{ inputs.parts && 360 || 30 }}
     container:
       image: golang:1.26.8-bookworm # the Go version must match the gate's baseline, and .ci/run uses Debian's packages
-      options: --init --privileged # two tests need network and mount namespaces
+      options: --init --privileged --cgroupns=host # some tests need namespaces, or throttle a disk
     steps:
       - uses: actions/checkout@v7
         with:
@@ -49,15 +49,18 @@ jobs:
           runuser -u tester -- env HOME="$home" PATH="$PATH" .ci/run "$PART"
 
       - name: keep the evidence of a failure
-        if: failure()
+        if: failure() || cancelled() # a job that exceeds its time is cancelled
         uses: actions/upload-artifact@v7
         with:
           name: failure-${{ matrix.part }}
           path: |
             bin/sim-*.txt
             bin/stress-failures
+            bin/clients/*/logs
+            .cache/shipped/console.txt
             **/testdata/fuzz
             **/testdata/rapid
+          include-hidden-files: true
           if-no-files-found: ignore
 
   # This job is the one status check to require. It must run after a failure too, because a skipped job counts as passed.

@@ -104,8 +104,8 @@ func choose(dir string, names []string) (clientNames []string, checks []check, e
 }
 
 // runChecks runs the checks one after the other, and prints the summary table and the failures. A check that cannot run
-// on this machine is skipped, or counts as failed if the user selected it by name.
-func runChecks(ctx context.Context, out io.Writer, dyno, dir string, checks []check, named bool) error {
+// on this machine is skipped, or counts as failed if it is required.
+func runChecks(ctx context.Context, out io.Writer, dyno, dir string, checks []check, required bool) error {
 	if len(checks) == 0 {
 		return nil
 	}
@@ -117,7 +117,7 @@ func runChecks(ctx context.Context, out io.Writer, dyno, dir string, checks []ch
 		log.Printf("check %d of %d: %s", i+1, len(checks), c.name)
 		began := time.Now()
 		result, err := c.run(ctx, dyno, dir)
-		if errors.Is(err, errLeftOut) && !named {
+		if errors.Is(err, errLeftOut) && !required {
 			notes = append(notes, fmt.Sprintf("%s: %v\n", c.name, err))
 			continue
 		}

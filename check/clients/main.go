@@ -84,8 +84,12 @@ func run(ctx context.Context, dyno, dir string, names []string) error {
 	if len(names) == 0 || len(clientNames) > 0 {
 		err = runClients(ctx, dyno, dir, clientNames)
 	}
-	return errors.Join(err, runChecks(ctx, os.Stdout, dyno, dir, checks, len(names) > 0))
+	return errors.Join(err, runChecks(ctx, os.Stdout, dyno, dir, checks, len(names) > 0 || allRequired()))
 }
+
+// allRequired reports whether a client or a check that cannot be installed is a failure. Nobody reads the notes of a
+// nightly run that has passed.
+func allRequired() bool { return os.Getenv("DYNO_CLIENTS") == "required" }
 
 // runClients tests the named clients, or all clients if there are no names. Each client runs the usual test steps (see
 // type session), and then produces during a rolling restart.
@@ -135,7 +139,9 @@ func find(ctx context.Context, dir string, names []string) (available []*client,
 		if len(names) > 0 && !slices.Contains(names, c.name) {
 			continue
 		}
-		if err := c.prepare(ctx, dir); err != nil {
+		if err := c.prepare(ctx, dir); err != nil && allRequired() {
+			return nil, nil, fmt.Errorf("prepare %s: %w", c.name, err)
+		} else if err != nil {
 			leftOut = append(leftOut, fmt.Sprintf("%s: %v", c.name, err))
 			continue
 		}
