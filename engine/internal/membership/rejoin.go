@@ -124,7 +124,9 @@ func (m *Manager) awaitReadmission(directory string, keep func(context.Context) 
 				}
 			}
 			last = err
-			if answer, ok := errors.AsType[*admin.Error](err); ok {
+			// A node that is starting has not judged the request, so its answer must not hide another node's reason.
+			answer, answered := errors.AsType[*admin.Error](err)
+			if answered && (refused == nil || answer.Kind != admin.NotLeader) {
 				refused = fmt.Errorf("node %d has refused: %w", node, answer)
 			}
 		}

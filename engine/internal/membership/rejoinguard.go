@@ -51,7 +51,7 @@ func checkSpared(img *metadata.Image, node ids.NodeID, up func(ids.NodeID) bool)
 	refusal := func(group string, down []ids.NodeID) error {
 		return fmt.Errorf("%s has no majority without node %d while the nodes %v are down: check that %d is the id of "+
 			"the node that has lost its WAL, and start those nodes; if they have lost their WAL too, "+
-			"delete the topic or run dyno cluster recover", group, node, down, node)
+			"delete the topic, or stop all such nodes and run dyno cluster recover", group, node, down, node)
 	}
 	if down := neededNodes(img.Voters(), node, up); down != nil {
 		return refusal("the metadata", down)
