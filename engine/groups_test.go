@@ -237,3 +237,35 @@ func TestGroupsNotLoaded(t *testing.T) {
 		}
 	})
 }
+
+// A request that arrives just after a change of the coordinator must not fail, because librdkafka retries only twice.
+func TestRequestWaitsForAShortLoad(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		b := newTestNode(t)
+		b.topic("t", 1)
+		o := kadm.Offsets{}
+		o.Add(kadm.Offset{Topic: "t", LeaderEpoch: -1})
+		if err := b.admin().CommitAllOffsets(testCtx(t), "g", o); err != nil {
+			t.Fatal(err)
+		}
+		old, err := b.node.groups.Shard("g")
+		if err != nil {
+			t.Fatal(err)
+		}
+		old.Close() // the node must load the partition again
+		if next, err := b.node.groups.Shard("g"); err != nil || next.State() != nil {
+			t.Errorf("the request has not waited for the load: %v", err)
+		}
+
+		if err := b.node.groups.Close(); err != nil { // as if the load never ended
+			t.Fatal(err)
+		}
+		asked := time.Now()
+		if _, err := b.node.groups.Shard("g"); !errors.Is(err, coordinator.ErrLoading) {
+			t.Errorf("got %v, want ErrLoading", err)
+		}
+		if waited := time.Since(asked); waited > time.Second {
+			t.Errorf("the request has waited for %v", waited)
+		}
+	})
+}
