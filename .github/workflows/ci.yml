@@ -57,6 +57,7 @@ jobs:
             bin/sim-*.txt
             bin/stress-failures
             bin/clients/*/logs
+            bin/clients/**/dyno.log
             .cache/shipped/console.txt
             **/testdata/fuzz
             **/testdata/rapid

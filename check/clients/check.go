@@ -5,8 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"log"
 	"maps"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"text/tabwriter"
@@ -103,6 +106,17 @@ func choose(dir string, names []string) (clientNames []string, checks []check, e
 	return clientNames, checks, nil
 }
 
+// removeNodeData deletes the data directories of the clusters that have ended, and keeps their logs. Together they
+// would take 8 GB, which nearly fills the disk of a CI runner. A directory that remains only costs space.
+func removeNodeData(dir string) {
+	for _, pattern := range []string{"*/cluster/node-*/data", "*/*/cluster/node-*/data"} {
+		found, _ := fs.Glob(os.DirFS(dir), pattern)
+		for _, name := range found {
+			_ = os.RemoveAll(filepath.Join(dir, name))
+		}
+	}
+}
+
 // runChecks runs the checks one after the other, and prints the summary table and the failures. A check that cannot run
 // on this machine is skipped, or counts as failed if it is required.
 func runChecks(ctx context.Context, out io.Writer, dyno, dir string, checks []check, required bool) error {
@@ -132,6 +146,9 @@ func runChecks(ctx context.Context, out io.Writer, dyno, dir string, checks []ch
 		}
 		if len(result.Failures) > 0 {
 			failed = append(failed, c.name)
+		}
+		if len(failed) == 0 {
+			removeNodeData(dir)
 		}
 	}
 	err := table.Flush()
