@@ -214,17 +214,23 @@ func TestOffsetsOfATopicMadeAgain(t *testing.T) {
 	})
 }
 
+// newNodeWithGroup returns a node on which the group g has committed an offset.
+func newNodeWithGroup(t *testing.T) *testNode {
+	b := newTestNode(t)
+	b.topic("t", 1)
+	o := kadm.Offsets{}
+	o.Add(kadm.Offset{Topic: "t", LeaderEpoch: -1})
+	if err := b.admin().CommitAllOffsets(testCtx(t), "g", o); err != nil {
+		t.Fatal(err)
+	}
+	return b
+}
+
 // TestGroupsNotLoaded checks that a node does not list groups while it leads an offsets partition that it has not
 // loaded.
 func TestGroupsNotLoaded(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		b := newTestNode(t)
-		b.topic("t", 1)
-		o := kadm.Offsets{}
-		o.Add(kadm.Offset{Topic: "t", LeaderEpoch: -1})
-		if err := b.admin().CommitAllOffsets(testCtx(t), "g", o); err != nil {
-			t.Fatal(err)
-		}
+		b := newNodeWithGroup(t)
 		until(t, "the group is listed", func() bool {
 			s, err := b.node.groups.Shards()
 			return err == nil && len(s) > 0
@@ -241,13 +247,7 @@ func TestGroupsNotLoaded(t *testing.T) {
 // A request that arrives just after a change of the coordinator must not fail, because librdkafka retries only twice.
 func TestRequestWaitsForAShortLoad(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		b := newTestNode(t)
-		b.topic("t", 1)
-		o := kadm.Offsets{}
-		o.Add(kadm.Offset{Topic: "t", LeaderEpoch: -1})
-		if err := b.admin().CommitAllOffsets(testCtx(t), "g", o); err != nil {
-			t.Fatal(err)
-		}
+		b := newNodeWithGroup(t)
 		old, err := b.node.groups.Shard("g")
 		if err != nil {
 			t.Fatal(err)
