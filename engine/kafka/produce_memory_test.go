@@ -4,6 +4,8 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"dyno/engine/partition"
 )
 
@@ -18,6 +20,8 @@ func TestReadBuffersAreReported(t *testing.T) {
 		for range sentBytes / batchBytes {
 			c.ask(produceTo(9, topic, 0, -1, batch(1, batchBytes, -1, -1, -1)))
 		}
+		// The reader reports a dedicated buffer when it turns to the next request, which can be after the response.
+		c.ask(kmsg.NewPtrApiVersionsRequest())
 		if got := reported.Load(); got < sentBytes || got > sentBytes*5/4 {
 			t.Errorf("%d bytes in batches of %d bytes took buffers of %d bytes", sentBytes, batchBytes, got)
 		}
