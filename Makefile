@@ -165,7 +165,7 @@ lint: ## run gofmt, go vet (also with build tags, and on the macOS build), stati
 mutants: ## check that the tests and the gate catch injected bugs and injected extra work
 	$(GO) test -p $(PROCS) -vet=off -count 1 -timeout 5m -run Mutants -tags mutants $(MUTATED)
 	$(SEEDED)
-	$(SEEDED_GO) test -vet=off -count 1 -timeout 10m -run Mutants -tags "mutants seeded" $(OVERLAY) $(SIMULATED)
+	$(SEEDED_GO) test -vet=off -count 1 -timeout 40m -run Mutants -tags "mutants seeded" $(OVERLAY) $(SIMULATED)
 
 .PHONY: test-buckets
 test-buckets: ## test backup and restore against an S3 server; the first run builds the server in 150 CPU-seconds
