@@ -33,9 +33,6 @@ func (n *Node) checkSelf(ctx context.Context) {
 	n.fallbacks.LogNew()
 	problem.Attempt(n.logger, problem.ReplicaStopped, "replicate", n.checkReplicas())
 	if n.peers != nil {
-		if n.indexBudget.Refuses() { // the leaders' commits wait for this node's offloader
-			n.health.NoteLateCommit()
-		}
 		n.health.Refresh()
 		n.health.LogChanges()
 		var late error // the status already names a missing majority, a node that is down, and a stalled disk
@@ -65,6 +62,7 @@ func (n *Node) logReadiness() {
 // describeSelf supplies this node's reports to the other nodes.
 func (n *Node) describeSelf() health.Local {
 	l := health.Local{Stopping: n.life.DrainPhase() != nil, DiskFull: n.log.Full(), Controller: n.meta.Controller()}
+	l.RefusesEntries = n.indexBudget.Refuses()
 	l.ProducersFull = n.replicas.ProducerStats().Percent() >= 100
 	l.ReplicasMax = int(n.replicasMax.Load())
 	l.Disk.Syncs, l.Disk.Bytes, l.Disk.Time = n.log.Work()

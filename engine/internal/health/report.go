@@ -50,6 +50,7 @@ const (
 	withdrawn      // always together with slow, which an older dyno knows
 	largeLostToYou // the receiver answers no large pings of the sender
 	commitsLate    // see View.NoteLateCommit
+	refusesEntries
 )
 
 func (f flags) has(flag flags) bool { return f&flag != 0 }

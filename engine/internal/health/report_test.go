@@ -49,3 +49,14 @@ func TestBudgetForProducersIsReported(t *testing.T) {
 		t.Errorf("the flags of an older dyno give %+v", s)
 	}
 }
+
+func TestNodeThatRefusesEntriesCannotCommit(t *testing.T) {
+	inMesh(t, 2, func(t *testing.T, m *mesh) {
+		for _, refuses := range []bool{true, false} {
+			m.nodes[1].local.RefusesEntries = refuses
+			if m.run(time.Second); m.state(1, 2).CanCommit() == refuses {
+				t.Errorf("the node refuses entries: %t; got %+v", refuses, m.state(1, 2))
+			}
+		}
+	})
+}

@@ -50,6 +50,7 @@ type Config struct {
 // Local is what a node knows of itself.
 type Local struct {
 	Stopping, DiskFull bool
+	RefusesEntries     bool // see State
 	ProducersFull      bool // the budget for producers is used up
 	ReplicasMax        int  // how many replicas fit into the memory; 0 if there is no limit
 	Controller         ids.NodeID
@@ -83,6 +84,7 @@ type State struct {
 
 	// The node's last report supplies these fields.
 	Stopping, DiskFull bool
+	RefusesEntries     bool   // the node stores no new entries until it has freed memory for their index
 	Slow               bool   // the node's disk or link is much slower than those of the other nodes, or Withdrawn
 	Withdrawn          bool   // the node has given up its leaderships because it could not commit
 	Outdated           bool   // the node's metadata may be out of date
@@ -128,7 +130,7 @@ func (s State) Dependable() bool {
 }
 
 // CanCommit reports whether the node could help to commit records in place of a leader that cannot.
-func (s State) CanCommit() bool { return s.Reached && !s.DiskFull && !s.Withdrawn }
+func (s State) CanCommit() bool { return s.Reached && !s.DiskFull && !s.RefusesEntries && !s.Withdrawn }
 
 // View is a node's view of the health of all nodes, including itself. It is safe for concurrent use.
 type View struct {
@@ -300,7 +302,7 @@ func (v *View) update(local *Local) (changed bool) {
 func stateOf(node ids.NodeID, r *report) State {
 	s := State{Node: node, Reports: r.run != 0, Stopping: r.has(stopping), DiskFull: r.has(diskFull),
 		Slow: r.has(slow), Outdated: r.has(outdated), CatchingUp: r.has(catchingUp), ReplicasMax: int(r.replicasMax),
-		Withdrawn: r.has(withdrawn)}
+		Withdrawn: r.has(withdrawn), RefusesEntries: r.has(refusesEntries)}
 	if r.has(producersFit) {
 		s.Producers = BudgetHasRoom
 	} else if r.has(producersFull) {
@@ -321,7 +323,7 @@ func (v *View) describeSelf(local *Local, now time.Time) {
 	v.own.replicasMax = int64(local.ReplicasMax)
 	v.own.flags = flagIf(local.Stopping, stopping) | flagIf(local.DiskFull, diskFull) |
 		flagIf(local.ReplicasMax > 0, limitsReplicas) | flagIf(v.withdrawal.cause != nil, slow|withdrawn) |
-		flagIf(now.Sub(v.lateCommitAt) < overloadMemory, commitsLate) |
+		flagIf(now.Sub(v.lateCommitAt) < overloadMemory, commitsLate) | flagIf(local.RefusesEntries, refusesEntries) |
 		flagIf(!local.ProducersFull, producersFit) | flagIf(local.ProducersFull, producersFull) |
 		flagIf(v.diskJudge.slow || v.linkJudge.slow, slow) | flagIf(v.Outdated() != nil, outdated) |
 		flagIf(backlogAt != 0 && now.Sub(v.started)-backlogAt < catchingUpFor, catchingUp)

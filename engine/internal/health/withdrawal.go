@@ -28,8 +28,7 @@ type withdrawal struct {
 	recovery    damper
 }
 
-// NoteLateCommit records that a group which this node leads has waited for a second or more, and has then committed,
-// or that this node delays the commits of other leaders.
+// NoteLateCommit records that a group which this node leads has waited for a second or more, and has then committed.
 func (v *View) NoteLateCommit() {
 	v.mu.Lock()
 	defer v.mu.Unlock()

@@ -154,7 +154,9 @@ func (s *Stalls) waitsInQueue(g ledGroup, v *groupView, majority int) bool {
 		if node.CanCommit() && node.ExchangesRecords() {
 			receiving++
 		}
-		if v.mayLead(m.ID) && !node.CatchingUp {
+		// After an election, a follower's position is unknown until it acknowledges an append. That shows no queue.
+		unknown := m.Match == 0 && m.Silent <= responsiveTicks
+		if (unknown || v.mayLead(m.ID)) && !node.CatchingUp {
 			caughtUp++
 		}
 	}

@@ -48,7 +48,9 @@ func (g *stalledGroup) loseLarge() { g.nodes[2].LosesLarge, g.nodes[3].LosesLarg
 // needLaggingFollowers gives the group five voters, of which one is down, and two are far behind.
 func (g *stalledGroup) needLaggingFollowers() {
 	g.view.Commit = 2 * CaughtUpLag
-	g.view.Members = []replica.Progress{{ID: 1}, {ID: 2, Match: g.view.Commit}, {ID: 3, Silent: 100}, {ID: 4}, {ID: 5}}
+	g.view.Members = []replica.Progress{
+		{ID: 1}, {ID: 2, Match: g.view.Commit}, {ID: 3, Silent: 100}, {ID: 4, Match: 1}, {ID: 5, Match: 1},
+	}
 }
 
 func TestWhenALeaderGivesUp(t *testing.T) {
@@ -58,6 +60,7 @@ func TestWhenALeaderGivesUp(t *testing.T) {
 		want   int // the second in which the leader gives up
 	}{
 		"an unknown cause":         {func(*stalledGroup, int) {}, 5},
+		"a new term of a long log": {func(g *stalledGroup, _ int) { g.view.Commit = 2 * CaughtUpLag }, 5},
 		"both links lose records":  {func(g *stalledGroup, _ int) { g.loseLarge() }, 5},
 		"a needed catch-up":        {func(g *stalledGroup, _ int) { g.needLaggingFollowers() }, never},
 		"one catch-up of two":      {func(g *stalledGroup, _ int) { g.nodes[2].CatchingUp = true }, 5},
@@ -66,6 +69,8 @@ func TestWhenALeaderGivesUp(t *testing.T) {
 		"commits that are late":    {func(g *stalledGroup, _ int) { g.commit() }, never},
 		"new terms":                {func(g *stalledGroup, _ int) { g.view.Term++ }, never},
 		"a full follower":          {func(g *stalledGroup, _ int) { g.nodes[2].DiskFull = true }, never},
+		"a follower that refuses":  {func(g *stalledGroup, _ int) { g.nodes[2].RefusesEntries = true }, never},
+		"another node refuses":     {func(g *stalledGroup, _ int) { g.nodes[4].RefusesEntries = true }, 5},
 		"a follower that withdrew": {func(g *stalledGroup, _ int) { g.nodes[2].Withdrawn = true }, never},
 		"a silent follower":        {func(g *stalledGroup, _ int) { g.view.Members[1].Silent = 16 }, never},
 		"two voters":               {func(g *stalledGroup, _ int) { g.view.Members[1].Learner = true }, never},
