@@ -244,28 +244,43 @@ func TestGroupsNotLoaded(t *testing.T) {
 	})
 }
 
-// A request that arrives just after a change of the coordinator must not fail, because librdkafka retries only twice.
-func TestRequestWaitsForAShortLoad(t *testing.T) {
+// A commit that arrives just after a change of the coordinator must not fail, because librdkafka retries only twice.
+// A request for many groups must not wait for each of them.
+func TestOnlyACommitWaitsForAShortLoad(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		b := newNodeWithGroup(t)
+		broker := b.client().SeedBrokers()[0] // does not retry
+		commit := func() error {
+			resp, err := (&kmsg.OffsetCommitRequest{Group: "g", Generation: -1, Topics: []kmsg.OffsetCommitRequestTopic{
+				{Topic: "t", Partitions: []kmsg.OffsetCommitRequestTopicPartition{{LeaderEpoch: -1}}},
+			}}).RequestWith(testCtx(t), broker)
+			if err != nil {
+				t.Fatal(err)
+			}
+			return kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode)
+		}
 		old, err := b.node.groups.Shard("g")
 		if err != nil {
 			t.Fatal(err)
 		}
 		old.Close() // the node must load the partition again
-		if next, err := b.node.groups.Shard("g"); err != nil || next.State() != nil {
-			t.Errorf("the request has not waited for the load: %v", err)
+		if err := commit(); err != nil {
+			t.Errorf("the commit has not waited for the load: %v", err)
 		}
 
 		if err := b.node.groups.Close(); err != nil { // as if the load never ended
 			t.Fatal(err)
 		}
 		asked := time.Now()
-		if _, err := b.node.groups.Shard("g"); !errors.Is(err, coordinator.ErrLoading) {
-			t.Errorf("got %v, want ErrLoading", err)
+		_, err = (&kmsg.DescribeGroupsRequest{Groups: []string{"g", "h", "i"}}).RequestWith(testCtx(t), broker)
+		if err != nil {
+			t.Fatal(err)
 		}
-		if waited := time.Since(asked); waited > time.Second {
-			t.Errorf("the request has waited for %v", waited)
+		if err := commit(); !errors.Is(err, kerr.CoordinatorLoadInProgress) {
+			t.Errorf("got %v, want COORDINATOR_LOAD_IN_PROGRESS", err)
+		}
+		if waited := time.Since(asked); waited > 1500*time.Millisecond {
+			t.Errorf("the requests have waited for %v", waited)
 		}
 	})
 }

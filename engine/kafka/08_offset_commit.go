@@ -2,10 +2,12 @@ package kafka
 
 import (
 	"context"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"dyno/engine/coordinator"
+	"dyno/internal/sleep"
 )
 
 // OffsetCommit (8): versions 2-9.
@@ -30,7 +32,7 @@ func handleOffsetCommit(c *conn, r kmsg.Request) kmsg.Response {
 // commitOffsets removes the forbidden topics from a request, and calls the callback to commit the other topics.
 func (c *conn) commitOffsets(req *kmsg.OffsetCommitRequest,
 	commit func(context.Context, *coordinator.Shard) *kmsg.OffsetCommitResponse) *kmsg.OffsetCommitResponse {
-	s, e := c.shard(req.Group)
+	s, e := c.loadedShard(req.Group)
 	resp := req.ResponseKind().(*kmsg.OffsetCommitResponse)
 	var denied []kmsg.OffsetCommitRequestTopic
 	if e != int16(codeGroupDenied) {
@@ -53,6 +55,26 @@ func (c *conn) commitOffsets(req *kmsg.OffsetCommitRequest,
 		c.refuseCommit(resp, denied, int16(codeTopicDenied))
 	}
 	return resp
+}
+
+// A commit waits up to loadWait for a shard that is loading, and checks the shard every loadPoll.
+const loadWait, loadPoll = time.Second, 5 * time.Millisecond
+
+// loadedShard is like shard, but waits for a short load.
+//
+// Differs from Kafka, which answers at once: librdkafka retries a commit only twice, and then reports
+// COORDINATOR_LOAD_IN_PROGRESS to the application.
+func (c *conn) loadedShard(group string) (*coordinator.Shard, int16) {
+	for waited := time.Duration(0); ; waited += loadPoll {
+		s, e := c.shard(group)
+		state := e
+		if e == 0 {
+			state = coordinator.CodeOf(s.State())
+		}
+		if state != coordinator.CodeOf(coordinator.ErrLoading) || waited >= loadWait || !sleep.For(c.ctx, loadPoll) {
+			return s, e
+		}
+	}
 }
 
 // refuseCommit adds topics to a response, with the same error code for all of their partitions.

@@ -14,8 +14,8 @@ type Groups interface {
 	// Coordinator returns the broker that coordinates a group. The first call creates the offsets topic. It returns an
 	// error if the group still has no coordinator after maxWait.
 	Coordinator(ctx context.Context, group string, maxWait time.Duration) (Broker, error)
-	// Shard returns the coordinator shard on this node that manages a group. It may block for a second while the shard
-	// loads. It fails with coordinator.ErrLost or coordinator.ErrLoading.
+	// Shard returns the coordinator shard on this node that manages a group. It fails with coordinator.ErrLost or
+	// coordinator.ErrLoading.
 	Shard(group string) (*coordinator.Shard, error)
 	// Shards returns all group coordinator shards on this node. It may fail with coordinator.ErrLoading.
 	Shards() ([]*coordinator.Shard, error)

@@ -117,26 +117,8 @@ func (g *Groups) ApplyGroupConfigs(group string, set *coordinator.Settings) {
 	set.HeartbeatInterval = min(set.HeartbeatInterval, set.ConsumerSession/2)
 }
 
-// A request waits up to loadWait for a shard that is loading, and checks the shard every loadPoll.
-const loadWait, loadPoll = time.Second, 5 * time.Millisecond
-
 // Shard implements kafka.Groups.
-//
-// Differs from Kafka: it waits for a short load. librdkafka retries a commit only twice, within about 300 ms, and then
-// reports COORDINATOR_LOAD_IN_PROGRESS to the application.
-func (g *Groups) Shard(group string) (*coordinator.Shard, error) {
-	for waited := time.Duration(0); ; waited += loadPoll {
-		s, err := g.of(group)
-		state := err
-		if err == nil {
-			state = s.State()
-		}
-		if !errors.Is(state, coordinator.ErrLoading) || waited >= loadWait {
-			return s, err
-		}
-		time.Sleep(loadPoll)
-	}
-}
+func (g *Groups) Shard(group string) (*coordinator.Shard, error) { return g.of(group) }
 
 // Shards implements kafka.Groups. It fails while a shard is loading, because a listing of the groups would be
 // incomplete.
