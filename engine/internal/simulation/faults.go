@@ -88,7 +88,7 @@ func (r *run) degradeNetwork(rng *rand.Rand, n *node) (end func()) {
 		return func() { network.SetLookupTime(0) }
 	default:
 		r.facts.fault("blocking writes")
-		network.SetWindow(256 << rng.IntN(5))
+		network.SetWindow(smallWindow(rng))
 		return func() { network.SetWindow(memnet.DefaultWindow) }
 	}
 }

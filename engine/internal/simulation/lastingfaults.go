@@ -19,6 +19,7 @@ type lasting struct {
 	LosesLarge         [][2]int // the links that lose only large messages
 	Firewalled         int      // no other node can connect to this node
 	SlowLookups        bool     // all connections between nodes break once, and each name lookup takes lookupTime
+	Window             int      // if not 0, a write blocks while its connection holds this many bytes
 	Paused, Full       int
 	SlowDisk, SlowLink []int
 	// Stale holds two nodes. The connections that the first node opens to the second reach a third node.
@@ -79,6 +80,7 @@ func lastingOf(seed uint64, rng *rand.Rand) lasting {
 		func() { f.LosesLarge = [][2]int{{a, b}, {b, a}} },
 		func() { f.Firewalled = a },
 		func() { f.SlowLookups = true },
+		func() { f.Window = smallWindow(rng) },
 	}
 	kinds[(seed/6*3+map[uint64]uint64{2: 0, 4: 1, 5: 2}[seed%6])%uint64(len(kinds))]()
 	return f
@@ -107,8 +109,11 @@ func (f *lasting) linksTo(node int) (links [][2]int) {
 	return links
 }
 
-// resetsConnections reports whether the faults only break the connections between the nodes for a moment.
-func (f *lasting) resetsConnections() bool { return f.Swapped[0] != 0 || f.SlowLookups }
+// disturbsAllLinks reports whether the faults delay the connections between all nodes, but break no link for long.
+func (f *lasting) disturbsAllLinks() bool { return f.Swapped[0] != 0 || f.SlowLookups || f.Window != 0 }
+
+// smallWindow returns a window that blocks the writers of most connections.
+func smallWindow(rng *rand.Rand) int { return 256 << rng.IntN(5) }
 
 // cutLinks numbers the directed links between the nodes, and cuts the chosen ones.
 func (f *lasting) cutLinks(chosen func(number int) bool) {
@@ -185,7 +190,7 @@ func (f *lasting) slowNode() int {
 
 // spares reports whether the faults leave a leader and a majority of the replicas alone.
 func (f *lasting) spares(leader int, replicas []int) bool {
-	return !f.resetsConnections() && !f.isSlow(leader) && leader != f.Full && f.connected(leader) &&
+	return !f.disturbsAllLinks() && !f.isSlow(leader) && leader != f.Full && f.connected(leader) &&
 		hasMajority(replicas, func(n int) bool { return f.linked(leader, n) && !f.isSlow(n) && n != f.Full })
 }
 
@@ -254,6 +259,10 @@ func (f *lasting) hold(ctx context.Context, c *cluster, rng *rand.Rand) {
 				c.net.Reset(link[0], link[1])
 			}
 		}
+	}
+	if f.Window != 0 {
+		c.net.SetWindow(f.Window)
+		defer c.net.SetWindow(memnet.DefaultWindow)
 	}
 	if a, b := f.Swapped[0], f.Swapped[1]; a != 0 {
 		for _, n := range f.all() {

@@ -422,7 +422,7 @@ func (p *progressRun) checkStatus() {
 	for _, replicas := range p.replicas { // a node that is cut off serves only its running producers
 		refused = refused || !f.mustServe(replicas)
 	}
-	visible := !f.resetsConnections() && len(f.SlowDisk) < f.Nodes && len(f.SlowLink) < f.Nodes
+	visible := !f.disturbsAllLinks() && len(f.SlowDisk) < f.Nodes && len(f.SlowLink) < f.Nodes
 	var askers sync.WaitGroup
 	for _, node := range slices.DeleteFunc(f.all(), func(n int) bool { return n == f.Paused }) {
 		askers.Go(func() {
@@ -457,7 +457,12 @@ func (p *progressRun) checkLossNamed(node int) {
 	problems := fmt.Sprint(problemsOf(&h))
 	p.t.expect(statusTrue, err == nil && h.State != "healthy", "node %d says %q: %v", node, h.Summary, err)
 	if slices.ContainsFunc(p.faults.LosesLarge, func(l [2]int) bool { return l[0] == node }) {
-		p.t.expect(causeNamed, strings.Contains(problems, "MTU"), "node %d says %q", node, problems)
+		logged := p.t.hasLogged(node, "MTU")
+		p.t.expect(causeNamed, logged && strings.Contains(problems, "MTU"), "node %d says %q (logged: %t)", node,
+			problems, logged)
+	}
+	if p.ready(node) != nil {
+		p.checkReasons(node, "") // a node whose own messages arrive cannot know the cause
 	}
 }
 
