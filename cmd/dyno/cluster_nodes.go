@@ -51,7 +51,8 @@ func newClusterRemoveNode(c *clusterctl.Client) *cobra.Command {
 		Long: `Move a node's replicas to other nodes, wait for the moves, and permanently remove the node, which then
 stops. If the command is interrupted, the moves continue: run it again to resume, or undo the moves with
 dyno cluster rebalance --cancel. The remaining nodes must be able to hold the replicas, and a majority of them must be
-running. Without --fewer-racks, the removal is also rejected if partitions would span fewer racks or sites.`,
+running. Without --fewer-racks, the removal is also rejected if partitions would span fewer racks or sites. If the
+node runs while another node is down, the command warns, and proceeds unless you interrupt it within 10 s.`,
 		Example: `  dyno cluster remove-node --node 4 --dry-run   # print what would be copied, and the minimum duration
   dyno cluster remove-node --node 4`,
 	}, func(ctx context.Context, node int32, dryRun bool) error {

@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	verifyDialTimeout    = 5 * time.Second
+	verifyDialTimeout    = 15 * time.Second // includes the name lookup, which takes 5 s for each silent name server
 	verifyReplicaTimeout = 10 * time.Minute // how long a node may take to checksum one replica
 )
 
