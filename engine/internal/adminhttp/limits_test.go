@@ -4,8 +4,10 @@ import (
 	"bufio"
 	"bytes"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
+	"regexp"
 	"runtime"
 	"strings"
 	"sync"
@@ -34,22 +36,25 @@ func (l pipeListener) Accept() (net.Conn, error) {
 	return nil, net.ErrClosed
 }
 
-// send writes a request, and returns the status and the delay of the response.
-func (l pipeListener) send(t *testing.T, request net.Buffers) (int, time.Duration) {
+// send writes a request, and returns the status, the body and the delay of the response.
+func (l pipeListener) send(t *testing.T, request net.Buffers) (status int, body []byte, delay time.Duration) {
 	client, server := net.Pipe()
 	l <- server
 	start := time.Now()
 	var writer sync.WaitGroup
 	writer.Go(func() { _, _ = request.WriteTo(client) })
 	resp, err := http.ReadResponse(bufio.NewReader(client), nil)
-	delay := time.Since(start)
+	delay = time.Since(start)
+	if err == nil {
+		body, err = io.ReadAll(resp.Body)
+	}
 	synctest.Wait() // The server reads as much as it wants to.
 	_ = client.Close()
 	writer.Wait()
 	if err != nil {
 		t.Fatal(err)
 	}
-	return resp.StatusCode, delay
+	return resp.StatusCode, body, delay
 }
 
 func allocatedBytes() uint64 {
@@ -64,6 +69,7 @@ func TestEveryRouteRefusesHugeRequests(t *testing.T) {
 		headers      = " HTTP/1.1\r\nHost: node\r\nContent-Type: multipart/form-data; boundary=b\r\n"
 	)
 	huge := bytes.Repeat([]byte("x"), 100*max(httplimit.BodyBytesMax, httplimit.HeaderBytesMax))
+	cause := regexp.MustCompile("Header Fields Too Large|body: it exceeds the limit")
 	statusOf := map[string]int{ // by the text between the path and the huge part
 		"?q=":              http.StatusRequestHeaderFieldsTooLarge,
 		headers + "Huge: ": http.StatusRequestHeaderFieldsTooLarge,
@@ -82,10 +88,13 @@ func TestEveryRouteRefusesHugeRequests(t *testing.T) {
 			}
 			for text, want := range statusOf {
 				before := allocatedBytes()
-				status, delay := l.send(t, net.Buffers{[]byte(target + text), huge})
+				status, body, delay := l.send(t, net.Buffers{[]byte(target + text), huge})
 				if allocated := allocatedBytes() - before; status != want || delay > 0 || allocated > allocatedMax {
 					t.Fatalf("%q: status %d after %v and %d bytes of memory, want %d", target+text, status, delay,
 						allocated, want)
+				}
+				if !cause.Match(body) {
+					t.Fatalf("%q: the response names no cause: %q", target+text, body)
 				}
 			}
 		}
