@@ -69,6 +69,9 @@ func TestKubernetes(t *testing.T) {
 			t.Errorf("the %s selects %q, but the pods are labelled %q", what, got, labels)
 		}
 	}
+	if mode := pod.Labels["istio.io/dataplane-mode"]; mode != "none" {
+		t.Errorf("the pods' Istio mode is %q, but the network policy blocks the port of an ambient mesh", mode)
+	}
 	if !service.Spec.PublishNotReadyAddresses || set.Spec.PodManagementPolicy != appsv1.ParallelPodManagement ||
 		set.Spec.ServiceName != service.Name {
 		t.Error("a cold start would deadlock: pods must start in parallel and resolve each other before they are ready")
