@@ -1,11 +1,14 @@
 import java.io.*;
+import java.nio.file.*;
 import java.util.*;
 import java.util.concurrent.*;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.producer.*;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
 import org.apache.kafka.common.utils.*;
+import org.apache.kafka.common.utils.internals.Exit;
 import org.apache.kafka.tools.*;
+import org.apache.kafka.tools.reassign.ReassignPartitionsCommand;
 
 /**
  * Runs Kafka's command-line tools in one JVM: Tools BROKERS CLIENT.PROPERTIES. admin.go describes the output. The
@@ -31,6 +34,7 @@ public class Tools {
 			throw new Exited();
 		});
 		topicsAndUsers();
+		reassignment();
 		acls();
 		quotas();
 		check("prepare-logins", () -> {
@@ -75,6 +79,24 @@ public class Tools {
 			eventually(() -> equal("SaslAuthenticationException", topicsOf("bob", "secret")));
 			eventually(() -> equal("", configs("--describe --user bob")));
 		});
+	}
+
+	/** The tool's rollback file names the log directories, so the tool also sends AlterReplicaLogDirs. */
+	static void reassignment() {
+		check("kafka-reassign-partitions/rollback", () -> {
+			var move = "{'version':1,'partitions':[{'topic':'allowed','partition':0,'replicas':[3,2]}]}";
+			var rollback = reassign(move.replace('\'', '"')).lines().filter(line -> line.startsWith("{")).findFirst();
+			reassign(rollback.orElseThrow());
+		});
+	}
+
+	/** Executes a plan and waits for its end. Returns what the tool has printed at the start. */
+	static String reassign(String plan) throws Exception {
+		var path = Files.writeString(Path.of(file).resolveSibling("reassignment.json"), plan);
+		var arguments = " --reassignment-json-file " + path;
+		var started = tool(ReassignPartitionsCommand::main, "--execute" + arguments);
+		eventually(() -> has(tool(ReassignPartitionsCommand::main, "--verify" + arguments), "allowed-0 is completed"));
+		return started;
 	}
 
 	static void acls() {
@@ -136,13 +158,11 @@ public class Tools {
 
 	static String acls(String arguments) throws Exception { return tool(AclCommand::main, arguments); }
 
-	static String configs(String arguments) throws Exception {
-		return tool(kafka.admin.ConfigCommand::main, arguments);
-	}
+	static String configs(String arguments) throws Exception { return tool(ConfigCommand::main, arguments); }
 
 	static final ByteArrayOutputStream printed = new ByteArrayOutputStream();
 
-	static { // Scala keeps the stream that it sees first, so all tools share one stream.
+	static { // A tool may keep the stream that it sees first, so all tools share one stream.
 		System.setOut(new PrintStream(printed, true, java.nio.charset.StandardCharsets.UTF_8));
 	}
 
