@@ -30,8 +30,10 @@ END
 mkfs.ext4 -q -d "$work/files" "$work/files.img" 256M >/dev/null
 truncate -s 8G "$work/data.img"
 
+# If each emulated core has its own thread, a core can run stale code while the kernel patches itself, and panic.
+accel=${ACCEL:-tcg,thread=single}
 disk=format=raw,if=virtio,cache=unsafe
-timeout --foreground 1h qemu-system-x86_64 -accel "${ACCEL:-tcg}" -cpu Westmere -smp 2 -m 3G -nic none -no-reboot \
+timeout --foreground 1h qemu-system-x86_64 -accel "$accel" -cpu Westmere -smp 2 -m 3G -nic none -no-reboot \
 	-display none -serial file:$cache/console.txt -serial stdio -kernel "$debian/vmlinuz" -initrd "$debian/initrd.img" \
 	-drive "file=$debian/root.img,$disk,snapshot=on" -drive "file=$work/files.img,$disk" \
 	-drive "file=$work/data.img,$disk" \
