@@ -26,7 +26,9 @@ type execution struct {
 	benchmark benchmark.Benchmark
 	programs  map[paired.Side]*benchmark.Program
 	profile   *benchmark.Profiling // profiling settings for every run, or nil
-	null      bool                 // both programs were linked from the base commit
+	// decidingLoad is set together with profile. It holds the workload parameters of the runs that decided the verdict.
+	decidingLoad map[string]float64
+	null         bool // both programs were linked from the base commit
 }
 
 var _ paired.Environment = (*execution)(nil)
@@ -120,10 +122,11 @@ func (c *execution) checkPastBudget(ctx context.Context) error {
 	return errors.Join(err, c.lab.Work.Settle(dir))
 }
 
-// Probe runs the base commit once to choose the workload parameters. Profiled runs skip this step.
+// Probe runs the base commit once to choose the workload parameters. Profiled runs skip this step, and use the
+// parameters of the runs that decided the verdict.
 func (c *execution) Probe(ctx context.Context, seed uint64) (map[string]float64, error) {
 	if c.profile != nil {
-		return nil, nil
+		return c.decidingLoad, nil
 	}
 	dir, err := c.lab.Work.Fresh()
 	if err != nil {

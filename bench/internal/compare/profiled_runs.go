@@ -96,6 +96,7 @@ func (c *execution) profiles(ctx context.Context, main *paired.Ledger,
 		return nil, err
 	}
 	profiled := *c
+	profiled.decidingLoad = main.Load()
 	profiled.profile = &benchmark.Profiling{Metric: metric, Into: into, Seconds: 1, WaitMetric: waitMetric}
 	led, err := c.openLedger(into, "-profiles", map[string]any{"metric": metric, "load": main.Load()},
 		paired.ProfileSeed(main.Header.Seed))
