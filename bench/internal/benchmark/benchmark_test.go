@@ -14,9 +14,11 @@ import (
 
 	"dyno/bench/gate"
 	"dyno/bench/internal/benchmark"
+	"dyno/bench/internal/conclusion"
 	"dyno/bench/internal/experiments"
 	"dyno/bench/internal/lab"
 	"dyno/bench/internal/labtest"
+	"dyno/bench/internal/machine"
 	"dyno/bench/internal/process"
 	"dyno/bench/paired"
 	"dyno/bench/record"
@@ -267,9 +269,11 @@ func TestLongMacroRunOfTheLongForm(t *testing.T) {
 	if err != nil || outs[0].Status != paired.OK || outs[0].Program != "this" {
 		t.Fatalf("%+v, %v", outs, err)
 	}
+	_, hasDevice := machine.DiskWritten(t.TempDir()) // overlayfs has none
 	for _, c := range m.Columns() {
-		if _, ok := outs[0].Values[c.Name]; !ok {
-			t.Errorf("%s is not reported", c.Name)
+		want := hasDevice || c.Name != conclusion.ValueDiskTraffic
+		if _, reported := outs[0].Values[c.Name]; reported != want {
+			t.Errorf("%s is reported: %t, want %t", c.Name, reported, want)
 		}
 	}
 }
