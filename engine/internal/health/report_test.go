@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"pgregory.net/rapid"
+
+	"dyno/engine/ids"
 )
 
 func TestReportEncoding(t *testing.T) {
@@ -54,7 +56,7 @@ func TestNodeThatRefusesEntriesCannotCommit(t *testing.T) {
 	inMesh(t, 2, func(t *testing.T, m *mesh) {
 		for _, refuses := range []bool{true, false} {
 			m.nodes[1].local.RefusesEntries = refuses
-			if m.run(time.Second); m.state(1, 2).CanCommit() == refuses {
+			if m.run(time.Second); m.state(1, 2).CanCommit(ids.MetadataGroup+1) == refuses {
 				t.Errorf("the node refuses entries: %t; got %+v", refuses, m.state(1, 2))
 			}
 		}

@@ -129,8 +129,12 @@ func (s State) Dependable() bool {
 	return !s.Down() && s.ExchangesRecords() && !s.DiskFull && !s.CatchingUp
 }
 
-// CanCommit reports whether the node could help to commit records in place of a leader that cannot.
-func (s State) CanCommit() bool { return s.Reached && !s.DiskFull && !s.RefusesEntries && !s.Withdrawn }
+// CanCommit reports whether the node could help to commit a group's entries in place of a leader that cannot. A node
+// that refuses entries still stores those of the metadata group.
+func (s State) CanCommit(group ids.GroupID) bool {
+	refuses := s.RefusesEntries && group != ids.MetadataGroup
+	return s.Reached && !s.DiskFull && !refuses && !s.Withdrawn
+}
 
 // View is a node's view of the health of all nodes, including itself. It is safe for concurrent use.
 type View struct {

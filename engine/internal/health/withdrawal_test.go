@@ -4,6 +4,8 @@ import (
 	"errors"
 	"testing"
 	"time"
+
+	"dyno/engine/ids"
 )
 
 func TestWithdrawal(t *testing.T) {
@@ -13,14 +15,14 @@ func TestWithdrawal(t *testing.T) {
 			t.Fatal("the node has not become silent")
 		}
 		m.run(3 * time.Second)
-		if s := m.state(1, 3); !s.Slow || s.CanCommit() || !m.delivers(3, 1) || v.Slowness() != cause {
+		if s := m.state(1, 3); !s.Slow || s.CanCommit(ids.MetadataGroup) || !m.delivers(3, 1) || v.Slowness() != cause {
 			t.Errorf("after the silence: %+v, %v", s, v.Slowness())
 		}
 		if v.Withdraw(cause) {
 			t.Error("the node has withdrawn again at once")
 		}
 		m.run(slowHolds.least)
-		if s := m.state(1, 3); s.Slow || !s.CanCommit() {
+		if s := m.state(1, 3); s.Slow || !s.CanCommit(ids.MetadataGroup) {
 			t.Errorf("after the delay: %+v", s)
 		}
 	})

@@ -120,23 +120,24 @@ func (s *Stalls) observe(g ledGroup, v *groupView, now time.Time) (length time.D
 		return 0, false
 	}
 	followers, majority := responsiveFollowers(g, v)
-	w.stall = s.extend(w.stall, now.Sub(w.seen), followers, majority)
+	w.stall = s.extend(w.stall, now.Sub(w.seen), v.group, followers, majority)
 	w.seen, w.late = now, true
 	s.waits[v.group] = w
 	return w.stall, w.stall >= stallMax && !s.waitsInQueue(g, v, majority)
 }
 
 // observeMissedRound is observe for the groups of a worker that does not answer. Their members cannot be read, so any
-// two other nodes stand for a majority. A queue is no excuse, because a worker never waits for a disk or a peer.
+// two other nodes stand for a majority, and the metadata group, which needs the least of them, stands for all groups.
+// A queue is no excuse, because a worker never waits for a disk or a peer.
 func (s *Stalls) observeMissedRound(otherNodes []ids.NodeID) (tooLong bool) {
-	s.unanswered = s.extend(s.unanswered, roundTimeout, otherNodes, ids.Majority(3))
+	s.unanswered = s.extend(s.unanswered, roundTimeout, ids.MetadataGroup, otherNodes, ids.Majority(3))
 	return s.unanswered >= stallMax
 }
 
 // extend adds the time since the previous round to a stall. It returns 0 unless the given nodes include a connected
-// majority that could commit. It modifies the list.
-func (s *Stalls) extend(stall, elapsed time.Duration, nodes []ids.NodeID, majority int) time.Duration {
-	able := slices.DeleteFunc(nodes, func(n ids.NodeID) bool { return !s.health.Of(n).CanCommit() })
+// majority that could commit in the group. It modifies the list.
+func (s *Stalls) extend(stall, elapsed time.Duration, g ids.GroupID, nodes []ids.NodeID, majority int) time.Duration {
+	able := slices.DeleteFunc(nodes, func(n ids.NodeID) bool { return !s.health.Of(n).CanCommit(g) })
 	if !s.includeMajority(able, majority) {
 		return 0
 	}
@@ -151,7 +152,10 @@ func (s *Stalls) waitsInQueue(g ledGroup, v *groupView, majority int) bool {
 			continue
 		}
 		node := s.health.Of(g.NodeOf(m.ID))
-		if node.CanCommit() && node.ExchangesRecords() {
+		if !node.CanCommit(v.group) {
+			continue
+		}
+		if node.ExchangesRecords() {
 			receiving++
 		}
 		// After an election, a follower's position is unknown until it acknowledges an append. That shows no queue.

@@ -78,6 +78,13 @@ func TestWhenALeaderGivesUp(t *testing.T) {
 		"a follower that returns":  {func(g *stalledGroup, s int) { g.nodes[2].Reached = s >= 20 }, 24},
 		"pauses of the process":    {func(g *stalledGroup, _ int) { g.now = g.now.Add(time.Hour) }, 2},
 		"lost records in overload": {func(g *stalledGroup, _ int) { g.loseLarge(); g.NoteLateCommit() }, 5},
+		"a catch-up that a refusing follower makes necessary": {func(g *stalledGroup, _ int) {
+			g.needLaggingFollowers()
+			g.view.Members[2].Silent, g.nodes[3].RefusesEntries = 0, true
+		}, never},
+		"metadata, which no follower refuses": {func(g *stalledGroup, _ int) {
+			g.view.group, g.nodes[2].RefusesEntries = ids.MetadataGroup, true
+		}, 5},
 		"a bridge in overload": {func(g *stalledGroup, _ int) {
 			g.loseLarge()
 			g.nodes[2].Via = 4
@@ -119,6 +126,7 @@ func TestWhenALeaderWithAHungWorkerGivesUp(t *testing.T) {
 	}{
 		"healthy followers":     {func(*stalledGroup) {}, 2},
 		"a full follower":       {func(g *stalledGroup) { g.nodes[2].DiskFull = true }, never},
+		"a refusing follower":   {func(g *stalledGroup) { g.nodes[2].RefusesEntries = true }, 2},
 		"unconnected followers": {func(g *stalledGroup) { g.isolated = true }, never},
 		"overload":              {(*stalledGroup).NoteLateCommit, 2},
 	} {
