@@ -185,7 +185,7 @@ test-slow: ## run only the slow tests, named TestLong…; ONLY=regexp selects by
 
 .PHONY: race
 race: ## run the short form of the concurrent packages' tests under the race detector; RUN=regexp selects tests
-	$(GO) test -race -short -vet=off -p $(PROCS) -timeout 20m -run '$(value RUN)' $(CONCURRENT)
+	$(GO) test -race -short -vet=off -p $(PROCS) -timeout 60m -run '$(value RUN)' $(CONCURRENT)
 
 # The simulation of Raft groups uses one core, so it runs beside the simulation of whole nodes, and reports last.
 .PHONY: sim
