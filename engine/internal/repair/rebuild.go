@@ -8,6 +8,7 @@ import (
 
 	"dyno/engine/admin"
 	"dyno/engine/ids"
+	"dyno/engine/internal/hosting"
 	"dyno/engine/partition"
 	"dyno/engine/replica"
 	"dyno/engine/store"
@@ -64,7 +65,7 @@ func (r *Repairer) rebuildSome(ctx context.Context, j *job, t *target) (more boo
 	default:
 		a, err = r.finishFiles(ctx, j, t)
 	}
-	if errors.Is(err, store.ErrFailed) {
+	if a == nil && (errors.Is(err, store.ErrFailed) || hosting.NeedsRebuild(err)) { // the new files are damaged too
 		j.abandonRebuild()
 	}
 	if a != nil {
