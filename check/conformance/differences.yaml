@@ -472,9 +472,9 @@
       field: '(\w*Describe\w*|AddPartitionsToTxn|Produce|Fetch|Offset\w+|ListOffsets|Delete(Records|Topics)|ElectLeaders|\w*Alter\w+) v\d+ \w+/[^/]+(/Partitions/-?\d+)?\+: Kafka \[.+\], dyno \[.+\]'
 
 - what: a request with several faults
-  kafka: checks in its own order; an unknown resource type fails a whole DescribeConfigs request
+  kafka: checks in its own order; an unknown resource type or batch format fails the whole request
   dyno: >-
-    may report another of the faults in Produce; only the unknown resource fails; a change of configs reports a missing
+    may report another fault in Produce; only the unknown resource or batch fails; a change of configs reports a missing
     permission first
   reason: the cheap checks come first
   seen:
@@ -490,6 +490,8 @@
       field: Produce .*ErrorCode. Kafka INVALID_PRODUCER_EPOCH, dyno INVALID_PRODUCER_ID_MAPPING
     - step: 'Magic: 3'
       field: Produce .*ErrorCode. Kafka CORRUPT_MESSAGE, dyno (INVALID_TIMESTAMP|UNKNOWN_TOPIC\w+)
+    - step: 'Magic: 3.*Records:|Records:.*Records:.*Magic: 3'
+      field: Produce .*ErrorCode. Kafka CORRUPT_MESSAGE, dyno NONE
     - step: '^none: Produce .TransactionID'
       field: Produce .*ErrorCode. Kafka TRANSACTIONAL_ID_AUTHORIZATION_FAILED, dyno TOPIC_AUTHORIZATION_FAILED
     - step: 'ResourceType: (0|1|3|99)\b'
