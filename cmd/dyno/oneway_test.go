@@ -34,7 +34,7 @@ func TestLongOneWayLoss(t *testing.T) {
 		return
 	}
 	c := newLabCluster(t, lab, 3, func(*nodeconfig.File) {})
-	ctx, cancel := context.WithTimeout(context.Background(), 100*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)
 	defer cancel()
 	w := newKillWriter(t, ctx, 3, c.brokers()...)
 	r := newStaleReaders(w, c)
@@ -43,8 +43,8 @@ func TestLongOneWayLoss(t *testing.T) {
 	a := leader%3 + 1
 	term := c.nodes[leader-1].role(ctx, 0).Term
 
-	c.oneWay(ctx, w, a, [][2]int{{leader, a}})
-	c.oneWay(ctx, w, leader, [][2]int{{a, leader}})
+	c.oneWay(ctx, w, leader, a)
+	c.oneWay(ctx, w, a, leader)
 	now := c.nodes[leader-1].role(ctx, 0).Term
 	t.Logf("one direction of one link was lost twice: term %d became %d", term, now)
 	if now > term+2 {
@@ -69,6 +69,8 @@ func TestLongOneWayLoss(t *testing.T) {
 	r.looks(ctx, leader) // query the deposed leader while it is still isolated
 	r.deposed.Store(0)
 	c.mend(ctx, lost)
+	c.checkSilenceReported(ctx, leader, a)
+	c.checkSilenceReported(ctx, leader, b)
 	if old.metric(ctx, "dyno_raft_abandoned_total") < 1 {
 		t.Error("the leader did not step down after it lost its quorum")
 	}
@@ -131,23 +133,33 @@ func newLabCluster(t *testing.T, lab *netLab, nodes int, set func(*nodeconfig.Fi
 	return c
 }
 
-// oneWay drops packets until node reports the sender as silent, checks that every partition still accepts records, and
-// restores the network.
-func (c *labCluster) oneWay(ctx context.Context, w *killWriter, node int, lost [][2]int) {
+// oneWay drops the packets from one node to another until the third node bridges the link, checks that every partition
+// still accepts records, and restores the network. The bridge can carry heartbeats before the sender counts as silent.
+func (c *labCluster) oneWay(ctx context.Context, w *killWriter, from, to int) {
 	w.t.Helper()
-	b, from := c.nodes[node-1], lost[0][0]
+	b, third, lost := c.nodes[to-1], 1+2+3-from-to, [][2]int{{from, to}}
+	relay := fmt.Sprintf(`dyno_peer_relay_node{peer="%d"}`, from)
 	c.lose(w, lost)
-	b.await(ctx, fmt.Sprint("it does not hear node ", from), func() bool { return b.metric(ctx, silentOf(from)) == 1 })
+	b.await(ctx, fmt.Sprint("it has a bridge to node ", from), func() bool { return int(b.metric(ctx, relay)) == third })
 	w.mark()
 	w.awaitAll(ctx)
-	w.t.Logf("node %d does not hear node %d: every partition took records after %v", node, from,
+	w.t.Logf("node %d does not hear node %d: every partition took records after %v", to, from,
 		w.sinceMark().Round(time.Millisecond))
 	c.mend(ctx, lost)
-	if b.metric(ctx, fmt.Sprintf(`dyno_peer_silences_total{peer="%d"}`, from)) < 1 {
-		w.t.Errorf("node %d has not counted that node %d was silent", node, from)
+	b.await(ctx, fmt.Sprint("it has a link to node ", from), func() bool { return b.metric(ctx, relay) == 0 })
+	b.awaitLine(ctx, fmt.Sprintf(`sending through another node" node=%d peer=%d via=%d`, to, from, third))
+	b.awaitLine(ctx, fmt.Sprintf(`msg="the link to a node works again" node=%d peer=%d`, to, from))
+}
+
+// checkSilenceReported checks that a node has counted and logged the silence of a peer, and the end of that silence.
+func (c *labCluster) checkSilenceReported(ctx context.Context, node, peer int) {
+	b := c.nodes[node-1]
+	b.t.Helper()
+	if b.metric(ctx, fmt.Sprintf(`dyno_peer_silences_total{peer="%d"}`, peer)) < 1 {
+		b.t.Errorf("node %d has not counted that node %d was silent", node, peer)
 	}
-	b.awaitLine(ctx, fmt.Sprintf(`msg="a node has stopped answering" node=%d peer=%d `, node, from))
-	b.awaitLine(ctx, fmt.Sprintf(`msg="a node is answering again" node=%d peer=%d`, node, from))
+	b.awaitLine(ctx, fmt.Sprintf(`msg="a node has stopped answering" node=%d peer=%d `, node, peer))
+	b.awaitLine(ctx, fmt.Sprintf(`msg="a node is answering again" node=%d peer=%d`, node, peer))
 }
 
 // cutOff isolates the leader of another topic. Before that leader notices, the other nodes elect a new leader and
