@@ -88,7 +88,7 @@ func (b *repairBed) replace(target string, old map[string][]byte) (changed bool)
 }
 
 // dispensable matches the files whose loss need not be reported, because they hold neither records nor votes.
-var dispensable = regexp.MustCompile(`LOCK|CATALOG|NEWEST|spare-|reserve|scrub.json|marks.json|meta.copy.json`)
+var dispensable = regexp.MustCompile(`LOCK|CATALOG|NEWEST|spare-|reserve|(scrub|marks|erase|meta.copy).json`)
 
 // namesCause matches the problems and the errors that explain a missing or outdated file.
 var namesCause = regexp.MustCompile(`Files missing or outdated|Data repaired|WAL replaced|WAL is missing|not formatted`)
