@@ -240,7 +240,7 @@ func checkOwners(t *testing.T, c *testCluster) {
 func TestRefusedBatchesAgeTheEntryCache(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		const valueBytes = 100_000
-		c := newTestCluster(t, 1, func(c *Config) { c.WAL.TailBytes = 1 << 20 })
+		c := newTestCluster(t, 1, largeLog, func(c *Config) { c.WAL.TailBytes = 1 << 20 })
 		c.topic("t", 1, 1)
 		putMany(c, "t", 1, 1, valueBytes, noProducer)
 		synctest.Wait()
