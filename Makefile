@@ -223,11 +223,10 @@ crash-groups: ## run consumer groups for ten minutes while a broker is killed ev
 
 .PHONY: fuzz
 fuzz: ## run every fuzz target for FUZZTIME (60s) each
-	@for pkg in $$($(GO) list ./...); do \
-		for target in $$($(GO) test -list '^Fuzz' $$pkg | grep '^Fuzz'); do \
-			echo "fuzz $$pkg $$target"; \
-			$(GO) test -run '^$$' -fuzz "^$$target\$$" -fuzztime $(FUZZTIME) -fuzzminimizetime 10x $$pkg || exit 1; \
-		done; \
+	@targets=$$(git grep --untracked -o '^func Fuzz[A-Za-z0-9_]*' '*_test.go') || exit 1; \
+	echo "$$targets" | sed 's|/[^/]*:func||' | while read -r dir target; do \
+		echo "fuzz ./$$dir $$target"; \
+		$(GO) test -vet=off -run '^$$' -fuzz "^$$target\$$" -fuzztime $(FUZZTIME) -fuzzminimizetime 10x "./$$dir" </dev/null || exit 1; \
 	done
 
 .PHONY: stress
