@@ -35,8 +35,7 @@ const elementsMax = 200_000
 // request. Every length must fit within body, and the number of elements must not exceed elementsMax. As in Kafka,
 // trailing bytes are ignored, because librdkafka sends some.
 //
-// This check must run before kmsg decodes the request, because kmsg trusts the number of tagged fields. A six-byte
-// input that announces four billion fields keeps kmsg looping for seconds (v1.15.0, internalReadTags).
+// This check must run before kmsg decodes the request, because kmsg does not limit the number of elements.
 func checkShape(shape []field, version int16, flexible bool, body []byte) (request []byte, ok bool) {
 	w := shapeWalker{dec: dec{b: body}, version: version, flexible: flexible}
 	w.fields(shape)
