@@ -140,7 +140,7 @@ func (c *labCluster) oneWay(ctx context.Context, w *killWriter, from, to int) {
 	b, third, lost := c.nodes[to-1], 1+2+3-from-to, [][2]int{{from, to}}
 	relay := fmt.Sprintf(`dyno_peer_relay_node{peer="%d"}`, from)
 	c.lose(w, lost)
-	b.await(ctx, fmt.Sprint("it has a bridge to node ", from), func() bool { return int(b.metric(ctx, relay)) == third })
+	b.await(ctx, fmt.Sprint("a bridge leads to node ", from), func() bool { return int(b.metric(ctx, relay)) == third })
 	w.mark()
 	w.awaitAll(ctx)
 	w.t.Logf("node %d does not hear node %d: every partition took records after %v", to, from,
