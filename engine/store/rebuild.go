@@ -45,9 +45,14 @@ func Rebuild(o Options) (*Log, error) {
 }
 
 // Replace closes a log that Rebuild has returned, and durably puts its checkpointed files in the place of the old log.
-// The old log must not be open.
+// The old log must not be open. If a new file is missing or too short, Replace keeps the old log, and returns
+// ErrCorrupt.
 func (l *Log) Replace() error {
-	if err := l.Close(); err != nil {
+	short, err := l.CheckFilesWithout(nil)
+	if len(short) > 0 {
+		err = &CorruptError{File: l.opt.Dir, What: "a rebuilt file is too short"}
+	}
+	if err := cmp.Or(err, l.Close()); err != nil {
 		return err
 	}
 	if mutant.ReplaceUnmarked.On() {

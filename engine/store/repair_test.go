@@ -116,6 +116,39 @@ func TestRebuild(t *testing.T) {
 	}
 }
 
+func TestReplaceKeepsTheOldLogIfANewFileIsDamaged(t *testing.T) {
+	whole := vfs.NewMem(1)
+	m := filled(t, whole)
+	truncate := func(disk vfs.FS, name string) error {
+		f, err := disk.Open(name)
+		if err != nil {
+			return err
+		}
+		return cmp.Or(f.Truncate(1), f.Close())
+	}
+	for _, suffix := range []string{logSuffix, idxSuffix} {
+		for what, damage := range map[string]func(vfs.FS, string) error{"deleted": vfs.FS.Remove, "cut": truncate} {
+			disk := whole.Crash(0)
+			l, err := Rebuild(Options{FS: disk, Dir: "p", FileBytes: 600})
+			if err != nil {
+				t.Fatal(err)
+			}
+			if err := cmp.Or(l.Append(m.entries), l.Checkpoint(m.state)); err != nil {
+				t.Fatal(err)
+			}
+			if err := damage(disk, l.view.Load().files[0].key.path+suffix); err != nil {
+				t.Fatal(err)
+			}
+			if err := l.Replace(); !errors.Is(err, ErrCorrupt) {
+				t.Errorf("the first %s file is %s: Replace returns %v, want ErrCorrupt", suffix, what, err)
+			}
+			if err := reread(t, disk, m); err != nil {
+				t.Errorf("the first %s file is %s: %v", suffix, what, err)
+			}
+		}
+	}
+}
+
 // replacementIsAtomic cuts the power before each disk call of a rebuild. No entry may be lost.
 func replacementIsAtomic(t *testing.T) error {
 	whole := vfs.NewMem(1)

@@ -34,6 +34,18 @@ func (j *job) abandonRebuild() {
 	}
 }
 
+// discardRebuild deletes the new files at once, so that the next attempt can use their space.
+func (r *Repairer) discardRebuild(j *job, t *target) error {
+	j.abandonRebuild()
+	return t.change(func() error {
+		empty, err := r.storage.Load().RebuildFiles(t.topic, t.number, &j.settings) // deletes the earlier files
+		if err != nil {
+			return err
+		}
+		return empty.Close()
+	})
+}
+
 // rebuildSome continues a rebuild by one piece. It returns false if it cannot continue now or has finished.
 func (r *Repairer) rebuildSome(ctx context.Context, j *job, t *target) (more bool, err error) {
 	s := r.storage.Load()
@@ -66,7 +78,7 @@ func (r *Repairer) rebuildSome(ctx context.Context, j *job, t *target) (more boo
 		a, err = r.finishFiles(ctx, j, t)
 	}
 	if a == nil && (errors.Is(err, store.ErrFailed) || hosting.NeedsRebuild(err)) { // the new files are damaged too
-		j.abandonRebuild()
+		err = errors.Join(err, r.discardRebuild(j, t))
 	}
 	if a != nil {
 		_, j.rebuild.from = j.files.End()
@@ -97,14 +109,7 @@ func (r *Repairer) checkRoom(j *job, t *target) error {
 	}
 	if j.files != nil {
 		j.roomNeeded = 2 * filesBytes(j.files)
-		j.abandonRebuild()
-		err = t.change(func() error {
-			empty, err := s.RebuildFiles(t.topic, t.number, &j.settings) // deletes the files of the earlier attempt
-			if err != nil {
-				return err
-			}
-			return empty.Close()
-		})
+		err = r.discardRebuild(j, t)
 	}
 	return errors.Join(fmt.Errorf("the rebuild needs %d MB of free disk space, and %d MB are free",
 		(spareSegments*s.WAL.RecordBytesMax()+j.roomNeeded)>>20+1, free>>20), err)
@@ -182,8 +187,8 @@ func (r *Repairer) finishFiles(ctx context.Context, j *job, t *target) (*answers
 	if info, _ := s.WAL.Info(uint64(t.group)); info.First == uint64(last.Index)+1 &&
 		info.PrevTerm != uint64(last.Term) &&
 		last.Index > start.Index {
-		j.abandonRebuild()
-		return nil, fmt.Errorf("the rebuilt files end with term %d, but the WAL expects %d", last.Term, info.PrevTerm)
+		err := fmt.Errorf("the rebuilt files end with term %d, but the WAL expects %d", last.Term, info.PrevTerm)
+		return nil, errors.Join(err, r.discardRebuild(j, t))
 	}
 	a, err := r.ask(ctx, t, admin.Copy{Checkpoint: true}, func(c *admin.Copied) error {
 		if len(c.State) == 0 || c.StateAt < last.Index {

@@ -63,11 +63,15 @@ func TestRebuildStartsAgainIfANewFileIsDeleted(t *testing.T) {
 
 	dir, deleted := n.Storage.PartitionDir(open.Topic, 0), false
 	for steps := 0; j.files == nil || j.files.Last() < j.through; steps++ {
-		if _, err := r.rebuildSome(t.Context(), j, replica); steps == 20 {
+		_, err := r.rebuildSome(t.Context(), j, replica)
+		if steps == 20 {
 			t.Fatalf("the rebuild does not finish: %v", err)
 		}
 		names, _ := disk.List(dir)
 		for _, name := range names {
+			if err != nil && strings.HasPrefix(name, "rebuilt-") {
+				t.Errorf("the failed attempt leaves %s, whose space the next attempt may need", name)
+			}
 			if !deleted && strings.HasPrefix(name, "rebuilt-") && strings.HasSuffix(name, ".log") {
 				deleted = disk.Remove(path.Join(dir, name)) == nil
 			}
