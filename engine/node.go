@@ -72,6 +72,7 @@ type Node struct {
 	admin        *adminhttp.Server
 	log          *wal.Log
 	logDamage    error // why the WAL could not be opened
+	restarted    bool  // the WAL had records when it was opened
 	disk         *iosched.Scheduler
 	storage      *hosting.Storage
 	raft         *multiraft.Manager

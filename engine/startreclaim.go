@@ -140,7 +140,7 @@ func (n *Node) startEraser() {
 		Offloader: n.offloader, Sweeper: n.sweeper, Within: n.cfg.Limits.EraseWithin, Scheduler: n.disk,
 		Removals: func() int64 { return replicas.Removals() + repairer.Stats().Rebuilds },
 		Saved:    saved, Save: func(b []byte) error { return datadir.WriteFile(disk, dir, eraseFile, b) },
-		Logger: n.logger,
+		Restarted: n.restarted, Logger: n.logger,
 	})
 	n.eraser = eraser
 	n.onClose(lifecycle.Every(min(cleanInterval, n.cfg.Limits.RetentionEvery), func(ctx context.Context) {

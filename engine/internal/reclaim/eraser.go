@@ -33,9 +33,11 @@ type EraserConfig struct {
 	// Scheduler is told how much of its time an erasure has used. It may be nil.
 	Scheduler *iosched.Scheduler
 	// Saved is the argument of the last call of Save, or nil. Save stores its argument durably.
-	Saved  []byte
-	Save   func([]byte) error
-	Logger *slog.Logger
+	Saved []byte
+	Save  func([]byte) error
+	// Restarted says that the node has stored records before, so that a missing state may have been lost.
+	Restarted bool
+	Logger    *slog.Logger
 }
 
 // Eraser removes the last copies of the records that compaction, retention or the removal of a replica has deleted.
@@ -92,7 +94,7 @@ const (
 )
 
 // NewEraser returns an Eraser. The caller runs Round every few seconds, once the node has opened its replicas. If the
-// saved state is damaged, the Eraser assumes that something waits to be erased.
+// saved state is damaged or lost, the Eraser assumes that something waits to be erased.
 func NewEraser(cfg EraserConfig) *Eraser {
 	e := &Eraser{cfg: cfg}
 	if cfg.Saved != nil && (json.Unmarshal(cfg.Saved, &e.ledger) != nil || e.ledger.Format != ledgerFormat) {
@@ -106,6 +108,9 @@ func NewEraser(cfg EraserConfig) *Eraser {
 	}
 	if e.ledger.DueMS > 0 && !mutant.ForgetErasure.On() {
 		e.due = time.Now().Add(min(time.Until(time.UnixMilli(e.ledger.DueMS)), cfg.Within/2))
+	}
+	if cfg.Saved == nil && cfg.Restarted {
+		e.schedule(0)
 	}
 	return e
 }

@@ -26,3 +26,13 @@ func TestErasureBeginsEarlierOnALimitedDisk(t *testing.T) {
 		})
 	}
 }
+
+// The state may be the only record of a deleted topic.
+func TestLostStateCausesAnErasure(t *testing.T) {
+	for _, restarted := range []bool{false, true} {
+		e := NewEraser(EraserConfig{Within: time.Hour, Restarted: restarted})
+		if scheduled := !e.due.IsZero(); scheduled != restarted {
+			t.Errorf("restarted: %t, but an erasure is scheduled: %t", restarted, scheduled)
+		}
+	}
+}
