@@ -147,6 +147,8 @@ func (c *labCluster) oneWay(ctx context.Context, w *killWriter, from, to int) {
 		w.sinceMark().Round(time.Millisecond))
 	c.mend(ctx, lost)
 	b.await(ctx, fmt.Sprint("it has a link to node ", from), func() bool { return b.metric(ctx, relay) == 0 })
+	sender, back := c.nodes[from-1], fmt.Sprintf(`dyno_peer_relay_node{peer="%d"}`, to)
+	sender.await(ctx, fmt.Sprint("it has a link to node ", to), func() bool { return sender.metric(ctx, back) == 0 })
 	b.awaitLine(ctx, fmt.Sprintf(`sending through another node" node=%d peer=%d via=%d`, to, from, third))
 	b.awaitLine(ctx, fmt.Sprintf(`msg="the link to a node works again" node=%d peer=%d`, to, from))
 }

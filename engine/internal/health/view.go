@@ -84,7 +84,7 @@ type State struct {
 
 	// The node's last report supplies these fields.
 	Stopping, DiskFull bool
-	RefusesEntries     bool   // the node stores no new entries until it has freed memory for their index
+	RefusesEntries     bool   // the node stores only new metadata until it has freed memory for its index
 	Slow               bool   // the node's disk or link is much slower than those of the other nodes, or Withdrawn
 	Withdrawn          bool   // the node has given up its leaderships because it could not commit
 	Outdated           bool   // the node's metadata may be out of date
