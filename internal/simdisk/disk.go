@@ -1,18 +1,19 @@
-// Package simdisk models how long a disk with limits takes, for tests on a simulated clock. It stores no data:
-// vfs.Limited applies the model to a file system.
+// Package simdisk models how long a disk and its page cache take, on a simulated clock. It stores no data: Mount
+// applies the model to a file system. The tests and the latency check of the gate share this model.
 //
-// Reads and writes wait in one queue, for a limit of bytes and a limit of operations. An idle disk saves up nothing.
-// Each request then takes a fixed time, during which the disk serves other requests.
+// Reads, writes and discards wait in one queue, for a limit of bytes and a limit of operations. An idle disk saves up
+// nothing. Each request then takes a fixed time, during which the disk serves other requests.
 //
-// The page cache evicts the least recently used page, and does not read ahead. A buffered write reaches the disk at the
-// next sync of its file. A sync also writes the file system's journal if the file's extents have changed.
+// The page cache evicts the least recently used page. A buffered write reaches the disk at the next sync of its file. A
+// sync also writes the file system's journal if the file's extents have changed, and then flushes the disk's own cache.
 //
-// No method blocks. A method that uses the disk returns the time at which the disk is done. All methods are safe for
-// concurrent use.
+// The latency check copies this package into older commits, so it imports only the standard library. All methods are
+// safe for concurrent use.
 package simdisk
 
 import (
 	"container/list"
+	"math/rand/v2"
 	"sync"
 	"time"
 )
@@ -30,7 +31,12 @@ const (
 type Limits struct {
 	BytesPerSecond, OpsPerSecond float64
 	OpTime                       time.Duration
-	CacheBytes                   int64 // the size of the page cache
+	// FlushTime is the last step of each sync. One flush runs at a time, and the waiting syncs share the next flush.
+	FlushTime time.Duration
+	// DiscardBytesPerSecond is how fast the disk discards freed space. It serves nothing else meanwhile.
+	DiscardBytesPerSecond float64
+	CacheBytes            int64 // the size of the page cache
+	ReadAheadBytes        int64 // how far the page cache loads beyond a sequential read
 }
 
 // Counters count the requests that have entered the queue.
@@ -41,18 +47,38 @@ func (c Counters) Bytes() int64 { return c.ReadBytes + c.WrittenBytes }
 
 // Disk is one disk and its page cache.
 type Disk struct {
-	mu                 sync.Mutex // guards the fields below, and the fields of each File
+	observe func(Call) // see Observe
+
+	mu                 sync.Mutex // guards the fields below, and the fields of each inode and each descriptor
 	limits             Limits
+	jitter             float64
+	rng                *rand.Rand
 	counters           Counters
 	bytesFree, opsFree time.Time // when each limit has served the queue
-	files              map[string]*File
+	files              map[string]*inode
+	descriptors        int
 	cache              list.List // of *page, from the least recently used
 
 	journalBegins, journalEnds time.Time // of the newest commit of the journal
+	flushBegins, flushEnds     time.Time // of the newest flush
 }
 
 // New returns an idle disk with an empty cache.
-func New(l Limits) *Disk { return &Disk{limits: l, files: map[string]*File{}} }
+func New(l Limits) *Disk { return &Disk{limits: l, files: map[string]*inode{}, observe: func(Call) {}} }
+
+// Vary makes OpTime and FlushTime vary evenly by the given share.
+func (d *Disk) Vary(share float64, rng *rand.Rand) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.jitter, d.rng = share, rng
+}
+
+// Limits returns the current limits.
+func (d *Disk) Limits() Limits {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.limits
+}
 
 // SetLimits changes the limits for all later requests.
 func (d *Disk) SetLimits(l Limits) {
@@ -62,6 +88,13 @@ func (d *Disk) SetLimits(l Limits) {
 	d.evict()
 }
 
+// StallFlushes delays the next flush.
+func (d *Disk) StallFlushes(stall time.Duration) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.flushEnds = later(d.flushEnds, time.Now()).Add(stall)
+}
+
 // Counters returns the counters.
 func (d *Disk) Counters() Counters {
 	d.mu.Lock()
@@ -69,41 +102,72 @@ func (d *Disk) Counters() Counters {
 	return d.counters
 }
 
-// Journal commits the file system's journal, as the sync of a directory does. All callers share a commit that still
-// waits in the queue.
-func (d *Disk) Journal() time.Time {
+// OpenFiles returns the number of open descriptors.
+func (d *Disk) OpenFiles() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.journal()
+	return d.descriptors
 }
 
+// The following methods queue a request, and return the time at which the disk is done. The caller holds d.mu.
+
+// journal commits the file system's journal. All callers share a commit that still waits in the queue.
 func (d *Disk) journal() time.Time {
 	if !d.journalBegins.After(time.Now()) {
-		d.counters.WrittenBytes, d.counters.Writes = d.counters.WrittenBytes+journalBytes, d.counters.Writes+journalOps
+		d.counters.WrittenBytes += journalBytes
+		d.counters.Writes += journalOps
 		d.journalBegins = later(time.Now(), later(d.bytesFree, d.opsFree))
-		d.journalEnds = d.enqueue(journalBytes, journalOps)
+		d.journalEnds = d.enqueue(timeFor(journalBytes, d.limits.BytesPerSecond), journalOps)
 	}
 	return d.journalEnds
 }
 
+func (d *Disk) flush() time.Time {
+	if d.limits.FlushTime == 0 {
+		return time.Time{}
+	}
+	if now := time.Now(); !d.flushBegins.After(now) {
+		d.flushBegins = later(d.flushEnds, now)
+		d.flushEnds = d.flushBegins.Add(d.varied(d.limits.FlushTime))
+	}
+	d.flushEnds = d.flushEnds.Add(1) // each sync ends at its own instant, so that a trace can tell the syncs apart
+	return d.flushEnds
+}
+
 func (d *Disk) read(bytes int64) time.Time {
-	ops := (bytes + opBytesMax - 1) / opBytesMax
-	d.counters.ReadBytes, d.counters.Reads = d.counters.ReadBytes+bytes, d.counters.Reads+ops
-	return d.enqueue(bytes, ops)
+	d.counters.ReadBytes += bytes
+	d.counters.Reads += operations(bytes)
+	return d.enqueue(timeFor(bytes, d.limits.BytesPerSecond), operations(bytes))
 }
 
 func (d *Disk) write(bytes int64) time.Time {
-	ops := (bytes + opBytesMax - 1) / opBytesMax
-	d.counters.WrittenBytes, d.counters.Writes = d.counters.WrittenBytes+bytes, d.counters.Writes+ops
-	return d.enqueue(bytes, ops)
+	d.counters.WrittenBytes += bytes
+	d.counters.Writes += operations(bytes)
+	return d.enqueue(timeFor(bytes, d.limits.BytesPerSecond), operations(bytes))
 }
 
-func (d *Disk) enqueue(bytes, ops int64) time.Time {
-	earliest := later(time.Now(), later(d.bytesFree, d.opsFree).Add(-slack))
-	d.bytesFree = later(d.bytesFree, earliest).Add(timeFor(bytes, d.limits.BytesPerSecond))
-	d.opsFree = later(d.opsFree, earliest).Add(timeFor(ops, d.limits.OpsPerSecond))
-	return later(d.bytesFree, d.opsFree).Add(d.limits.OpTime)
+func (d *Disk) discard(bytes int64) time.Time {
+	if bytes == 0 || d.limits.DiscardBytesPerSecond == 0 {
+		return time.Time{}
+	}
+	return d.enqueue(timeFor(bytes, d.limits.DiscardBytesPerSecond), 1)
 }
+
+func (d *Disk) enqueue(transfer time.Duration, ops int64) time.Time {
+	earliest := later(time.Now(), later(d.bytesFree, d.opsFree).Add(-slack))
+	d.bytesFree = later(d.bytesFree, earliest).Add(transfer)
+	d.opsFree = later(d.opsFree, earliest).Add(timeFor(ops, d.limits.OpsPerSecond))
+	return later(d.bytesFree, d.opsFree).Add(d.varied(d.limits.OpTime))
+}
+
+func (d *Disk) varied(t time.Duration) time.Duration {
+	if d.jitter == 0 {
+		return t
+	}
+	return time.Duration(float64(t) * (1 + d.jitter*(2*d.rng.Float64()-1)))
+}
+
+func operations(bytes int64) int64 { return (bytes + opBytesMax - 1) / opBytesMax }
 
 func timeFor(n int64, rate float64) time.Duration {
 	if rate == 0 {

@@ -1,203 +1,242 @@
 package simdisk
 
 import (
-	"container/list"
-	"maps"
-	"slices"
+	"errors"
+	"io"
+	"math"
 	"time"
 )
 
-const pageBytes = 4 << 10
-
-// File is the state of one file, which all its descriptors share. Pages are identified by their numbers.
-type File struct {
-	disk    *Disk
-	cached  map[int64]*list.Element
-	dirty   map[int64]bool // the pages of buffered writes since the last sync
-	written []bool         // whether a page has its place on the disk
-	changed bool           // the extents have changed since the last WriteBack
-	// writtenBack is when the pages of the last WriteBack are written. If unjournaled is not zero, the file's extents
-	// need a commit of the journal that begins after that time.
-	writtenBack, unjournaled time.Time
+// StoredFile has the methods of vfs.File.
+type StoredFile interface {
+	io.ReaderAt
+	io.WriterAt
+	Writev(bufs [][]byte, off int64) (n int64, err error)
+	WriteDirect(p []byte, off int64) (n int, err error)
+	WriteAside(p []byte, off int64) (n int, err error)
+	BeginDirect(p []byte, off int64) error
+	EndDirect() error
+	ReadDirect(p []byte, off int64) (n int, err error)
+	Datasync() error
+	Truncate(size int64) error
+	Allocate(off, n int64) error
+	Size() (int64, error)
+	io.Closer
 }
 
-// page is a page in the cache.
-type page struct {
-	file   *File
-	number int64
-	loaded time.Time
+// sparseFile is vfs.Sparse.
+type sparseFile interface {
+	Punch(off, n int64) error
+	Space() (int64, error)
 }
 
-// pages returns the pages [from, to) that hold a range of bytes.
-func pages(off, n int64) (from, to int64) {
-	if n <= 0 {
-		return 0, 0
-	}
-	return off / pageBytes, (off + n + pageBytes - 1) / pageBytes
+// File is an open file of an FS. Beyond vfs.File and vfs.Sparse, it has the methods with which package vfs asks and
+// advises the kernel.
+type File[F StoredFile] struct {
+	StoredFile
+	*descriptor
+	class string
 }
 
-// Open returns the file with the given name. A file that the disk does not know counts as written up to its size.
-func (d *Disk) Open(name string, size int64) *File {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.files[name] == nil {
-		d.files[name] = &File{disk: d, cached: map[int64]*list.Element{}, dirty: map[int64]bool{},
-			written: slices.Repeat([]bool{true}, int(size/pageBytes))}
-	}
-	return d.files[name]
+// descriptor is the state that the views of an open file share.
+type descriptor struct {
+	*inode
+	closed      bool
+	noReadAhead bool
+	readEnd     int64     // where a sequential read would begin
+	directEnds  time.Time // when the writes of BeginDirect end
 }
 
-// Rename gives a file a new name.
-func (d *Disk) Rename(oldname, newname string) {
-	d.Remove(newname)
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if f := d.files[oldname]; f != nil {
-		delete(d.files, oldname)
-		d.files[newname] = f
-	}
+// InClass returns a view whose calls belong to a class of the I/O scheduler.
+func (f *File[F]) InClass(class string) F {
+	var view StoredFile = &File[F]{f.StoredFile, f.descriptor, class}
+	return view.(F)
 }
 
-// Remove forgets a file, and frees its part of the cache.
-func (d *Disk) Remove(name string) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if f := d.files[name]; f != nil {
-		delete(d.files, name)
-		f.uncache(0, int64(len(f.written))+1)
-	}
+func (f *File[F]) begin(k Kind, step func() time.Time) time.Time {
+	return f.disk.begin(Call{Kind: k, Class: f.class}, step)
 }
 
-func (d *Disk) evict() {
-	for int64(d.cache.Len())*pageBytes > d.limits.CacheBytes {
-		p := d.cache.Remove(d.cache.Front()).(*page)
-		delete(p.file.cached, p.number)
-	}
-}
-
-func (f *File) uncache(from, to int64) {
-	for i := from; i < to && len(f.cached) > 0; i++ {
-		if e := f.cached[i]; e != nil {
-			f.disk.cache.Remove(e)
-			delete(f.cached, i)
-		}
-	}
+// size returns 0 for a closed file, which has nothing to load.
+func (f *File[F]) size() int64 {
+	size, _ := f.Size()
+	return size
 }
 
 // Missing returns the size of the pages of a range that are neither cached nor being loaded.
-func (f *File) Missing(off, n int64) (bytes int64) {
+func (f *File[F]) Missing(off, n int64) int64 {
+	n = min(n, f.size()-off)
 	f.disk.mu.Lock()
 	defer f.disk.mu.Unlock()
-	for i, to := pages(off, n); i < to; i++ {
-		if f.cached[i] == nil {
-			bytes += pageBytes
-		}
-	}
-	return bytes
+	return f.missing(off, n)
 }
 
-// Load reads a range through the cache. Adjacent missing pages are one request.
-func (f *File) Load(off, n int64) (done time.Time) {
-	d := f.disk
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	defer d.evict()
-	for i, to := pages(off, n); i < to; {
-		if e := f.cached[i]; e != nil {
-			d.cache.MoveToBack(e)
-			done, i = later(done, e.Value.(*page).loaded), i+1
-			continue
-		}
-		end := i + 1
-		for end < to && f.cached[end] == nil {
-			end++
-		}
-		loaded := d.read((end - i) * pageBytes)
-		for done = later(done, loaded); i < end; i++ {
-			f.cached[i] = d.cache.PushBack(&page{f, i, loaded})
-		}
-	}
-	return done
+// Load starts to load a range into the page cache.
+func (f *File[F]) Load(off, n, _ int64) {
+	n = min(n, f.size()-off)
+	f.begin(Read, func() time.Time { return f.load(off, n) })
 }
 
-// ReadDirect reads the given number of bytes past the cache.
-func (f *File) ReadDirect(n int64) time.Time {
+// StopReadAhead turns off the read-ahead for this descriptor.
+func (f *File[F]) StopReadAhead() {
 	f.disk.mu.Lock()
 	defer f.disk.mu.Unlock()
-	return f.disk.read(n)
+	f.noReadAhead = true
 }
 
-// WriteDirect writes a range past the cache, and drops the range from the cache.
-func (f *File) WriteDirect(off, n int64) time.Time {
+// Evict drops a range from the page cache. If n is 0, it drops the rest of the file.
+func (f *File[F]) Evict(off, n int64) {
+	if n == 0 {
+		n = f.size() - off
+	}
 	f.disk.mu.Lock()
 	defer f.disk.mu.Unlock()
 	f.uncache(pages(off, n))
-	f.place(pages(off, n))
-	return f.disk.write(n)
 }
 
-// Write writes a range into the cache.
-func (f *File) Write(off, n int64) {
-	f.disk.mu.Lock()
-	defer f.disk.mu.Unlock()
-	from, to := pages(off, n)
-	f.uncache(from, to)
-	f.place(from, to)
-	for i := from; i < to; i++ {
-		f.cached[i], f.dirty[i] = f.disk.cache.PushBack(&page{file: f, number: i}), true
-	}
-	f.disk.evict()
-}
-
-func (f *File) place(from, to int64) {
-	f.written = append(f.written, make([]bool, max(0, to-int64(len(f.written))))...)
-	for i := from; i < to; i++ {
-		f.changed, f.written[i] = f.changed || !f.written[i], true
-	}
-}
-
-// Free discards the whole pages of a range.
-func (f *File) Free(off, n int64) {
-	f.disk.mu.Lock()
-	defer f.disk.mu.Unlock()
-	from, to := (off+pageBytes-1)/pageBytes, min((off+n)/pageBytes, int64(len(f.written)))
-	f.uncache(from, to)
-	for i := from; i < to; i++ {
-		f.changed, f.written[i] = true, false
-		delete(f.dirty, i)
-	}
-}
-
-// WriteBack writes the pages of buffered writes. It returns when these and all earlier pages are written.
-func (f *File) WriteBack() time.Time {
-	f.disk.mu.Lock()
-	defer f.disk.mu.Unlock()
-	for dirty := slices.Sorted(maps.Keys(f.dirty)); len(dirty) > 0; {
-		n := 1
-		for n < len(dirty) && dirty[n] == dirty[n-1]+1 {
-			n++
+// ReadAt reads through the page cache. A sequential read keeps at least half of the read-ahead loading.
+func (f *File[F]) ReadAt(p []byte, off int64) (int, error) {
+	size := f.size()
+	end := min(off+int64(len(p)), size)
+	awaitRead(f.begin(Read, func() time.Time {
+		done := f.load(off, end-off)
+		ahead := min(f.disk.limits.ReadAheadBytes, size-end)
+		if off == f.readEnd && !f.noReadAhead && f.missing(end, (ahead+1)/2) > 0 {
+			f.load(end, ahead)
 		}
-		f.writtenBack, dirty = f.disk.write(int64(n)*pageBytes), dirty[n:]
-	}
-	clear(f.dirty)
-	if f.changed {
-		f.changed, f.unjournaled = false, later(f.writtenBack, time.Now())
-	}
-	return f.writtenBack
+		f.readEnd = end
+		return done
+	}))
+	return f.StoredFile.ReadAt(p, off)
 }
 
-// Journal is the second step of a sync, after the pages of WriteBack are written. It commits the journal if the file's
-// extents have changed, unless a commit has begun since the pages were written.
-func (f *File) Journal() time.Time {
-	d := f.disk
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	since := f.unjournaled
-	if f.unjournaled = (time.Time{}); since.IsZero() {
-		return since
+// ReadDirect reads past the page cache.
+func (f *File[F]) ReadDirect(p []byte, off int64) (int, error) {
+	n, wait, err := f.BeginRead(p, off)
+	wait()
+	return n, err
+}
+
+// BeginRead is ReadDirect for reads whose times overlap. The read ends when wait returns.
+func (f *File[F]) BeginRead(p []byte, off int64) (n int, wait func(), err error) {
+	n, err = f.StoredFile.ReadDirect(p, off)
+	done := f.begin(Read, func() time.Time { return f.disk.read(int64(n)) })
+	return n, func() { awaitRead(done) }, err
+}
+
+// WriteAt writes into the page cache.
+func (f *File[F]) WriteAt(p []byte, off int64) (int, error) {
+	n, err := f.StoredFile.WriteAt(p, off)
+	f.writeCached(off, int64(n))
+	return n, err
+}
+
+// Writev writes into the page cache.
+func (f *File[F]) Writev(bufs [][]byte, off int64) (int64, error) {
+	n, err := f.StoredFile.Writev(bufs, off)
+	f.writeCached(off, n)
+	return n, err
+}
+
+func (f *File[F]) writeCached(off, n int64) {
+	f.begin(Write, func() time.Time {
+		f.write(off, n)
+		return time.Time{}
+	})
+}
+
+func (f *File[F]) beginDirect(p []byte, off int64) time.Time {
+	return f.begin(Write, func() time.Time { return f.writeDirect(off, int64(len(p))) })
+}
+
+// WriteDirect writes past the page cache.
+func (f *File[F]) WriteDirect(p []byte, off int64) (int, error) {
+	awaitWrite(f.beginDirect(p, off))
+	return f.StoredFile.WriteDirect(p, off)
+}
+
+// WriteAside writes past the page cache.
+func (f *File[F]) WriteAside(p []byte, off int64) (int, error) {
+	awaitWrite(f.beginDirect(p, off))
+	return f.StoredFile.WriteAside(p, off)
+}
+
+// BeginDirect starts a write past the page cache.
+func (f *File[F]) BeginDirect(p []byte, off int64) error {
+	f.directEnds = f.beginDirect(p, off)
+	return f.StoredFile.BeginDirect(p, off)
+}
+
+// EndDirect waits for the writes of BeginDirect.
+func (f *File[F]) EndDirect() error {
+	f.disk.observe(Call{Kind: Write, Class: f.class, Continued: true})
+	awaitWrite(f.directEnds)
+	return f.StoredFile.EndDirect()
+}
+
+// WriteBack starts to write the pages of buffered writes.
+func (f *File[F]) WriteBack() { f.begin(Write, f.writeBack) }
+
+// Datasync writes the pages of buffered writes, commits the journal if necessary, and flushes the disk.
+func (f *File[F]) Datasync() error {
+	f.disk.sync(f.class, f.writeBack, f.journal)
+	return f.StoredFile.Datasync()
+}
+
+// Truncate frees the space beyond the new size.
+func (f *File[F]) Truncate(size int64) error {
+	f.disk.free(f.class, func() int64 { return f.free(size, math.MaxInt64-size) })
+	return f.StoredFile.Truncate(size)
+}
+
+// Allocate takes no time.
+func (f *File[F]) Allocate(off, n int64) error {
+	f.disk.observe(Call{Kind: Lookup, Class: f.class})
+	return f.StoredFile.Allocate(off, n)
+}
+
+// Punch frees a range.
+func (f *File[F]) Punch(off, n int64) error {
+	sparse, ok := f.StoredFile.(sparseFile)
+	if !ok {
+		return errors.ErrUnsupported
 	}
-	if d.journalBegins.After(since) {
-		return d.journalEnds
+	f.disk.free(f.class, func() int64 { return f.free(off, n) })
+	return sparse.Punch(off, n)
+}
+
+// Space takes no time.
+func (f *File[F]) Space() (int64, error) {
+	if sparse, ok := f.StoredFile.(sparseFile); ok {
+		return sparse.Space()
 	}
-	return d.journal()
+	return f.Size()
+}
+
+// Unreachable reports whether the file has no name and no other descriptor.
+func (f *File[F]) Unreachable() bool {
+	f.disk.mu.Lock()
+	defer f.disk.mu.Unlock()
+	return f.removed && f.descriptors == 1
+}
+
+// Close frees the file if this descriptor was the only way to reach it.
+func (f *File[F]) Close() error {
+	if f.release() {
+		f.disk.free(f.class, f.freeIfUnused)
+	}
+	return f.StoredFile.Close()
+}
+
+// release reports whether the file is unreachable from now on.
+func (d *descriptor) release() bool {
+	d.disk.mu.Lock()
+	defer d.disk.mu.Unlock()
+	if d.closed {
+		return false
+	}
+	d.closed = true
+	d.descriptors--
+	d.disk.descriptors--
+	return d.removed && d.descriptors == 0
 }

@@ -17,30 +17,40 @@ const (
 )
 
 // Advise gives advice on the range [off, off+n), or on the rest of the file if n is 0. It affects only speed, and only
-// files of the operating system. The kernel may follow WillNeed only in part; see Load.
+// files with a page cache. The kernel may follow WillNeed only in part; see Load.
 func Advise(f File, advice Advice, off, n int64) {
-	if o, ok := unscheduled(f).(*osFile); ok && (advice != Random || !o.random.Swap(true)) {
-		_ = unix.Fadvise(o.fd, off, n, int(advice))
-		runtime.KeepAlive(o.f)
-		if advice == DontNeed {
-			o.loading.forget()
-		}
+	switch f := unscheduled(f).(type) {
+	case *osFile:
+		f.advise(advice, off, n)
+	case simulatedFile:
+		adviseSimulated(f, advice, off, n)
+	}
+}
+
+func (o *osFile) advise(advice Advice, off, n int64) {
+	if advice == Random && o.random.Swap(true) {
+		return
+	}
+	_ = unix.Fadvise(o.fd, off, n, int(advice))
+	runtime.KeepAlive(o.f)
+	if advice == DontNeed {
+		o.loading.forget()
 	}
 }
 
 // cachedFile is a File that is read through a page cache.
 type cachedFile interface {
-	// missing returns the size of the pages in [off, off+n) that are neither cached nor being loaded.
-	missing(off, n int64) int64
-	// load starts to load a range into the cache. The range lacks the given bytes.
-	load(off, n, missing int64)
+	// Missing returns the size of the pages in [off, off+n) that are neither cached nor being loaded.
+	Missing(off, n int64) int64
+	// Load starts to load a range into the cache. The range lacks the given bytes.
+	Load(off, n, missing int64)
 }
 
 // Uncached reports whether reading the byte at off may have to wait for the disk. It does not wait itself, except
 // at the first use of a file system. It returns false if the cache of the file system is not visible.
 func Uncached(f File, off int64) bool {
 	c, ok := unscheduled(f).(cachedFile)
-	return ok && c.missing(off, 1) > 0
+	return ok && c.Missing(off, 1) > 0
 }
 
 // Load starts to load the range [off, off+n) into the page cache, and reports whether any of it was missing. It waits
@@ -51,7 +61,7 @@ func Load(f File, off, n int64) (missed bool) {
 	s, _ := f.(*scheduledFile)
 	for end := off + n; ok && off < end; off += n {
 		n = end - off
-		missing := c.missing(off, n)
+		missing := c.Missing(off, n)
 		if missing == 0 {
 			break
 		}
@@ -60,11 +70,11 @@ func Load(f File, off, n int64) (missed bool) {
 			s.scheduler.NoteRead(s.class, false)
 			if piece := s.readPiece(); n > piece {
 				n = piece - off%DirectAlign
-				missing = c.missing(off, n)
+				missing = c.Missing(off, n)
 			}
 			await = missing > 0 && s.scheduler.WaitLoad(s.class, missing, operations(missing))
 		}
-		if c.load(off, n, missing); await {
+		if c.Load(off, n, missing); await {
 			Advise(f, Random, 0, 0)
 			_, _ = s.File.ReadAt(make([]byte, 1), off+n-1) // the reader of the range reports an error
 			s.scheduler.Loaded()
@@ -76,8 +86,8 @@ func Load(f File, off, n int64) (missed bool) {
 // loadStepBytes is Linux's default read-ahead. Any disk with that default loads a range of this size completely.
 const loadStepBytes = 128 << 10
 
-// load repeats its advice, because Linux silently shortens each range to the disk's largest request or its read-ahead.
-func (o *osFile) load(off, n, missing int64) {
+// Load repeats its advice, because Linux silently shortens each range to the disk's largest request or its read-ahead.
+func (o *osFile) Load(off, n, missing int64) {
 	if missing > 0 && o.probe(off) == byMincore { // the progress is not visible
 		for at := off; at < off+n; at += loadStepBytes {
 			Advise(o, WillNeed, at, off+n-at)
@@ -88,10 +98,10 @@ func (o *osFile) load(off, n, missing int64) {
 	var step int64
 	for end := off + n; off < end && missing > 0; off += step {
 		Advise(o, WillNeed, off, end-off)
-		left := o.missing(off, end-off)
+		left := o.Missing(off, end-off)
 		if step, missing = missing-left, left; step <= 0 {
 			step = loadStepBytes // the beginning was cached already, or the file ends
-			missing = o.missing(off+step, end-off-step)
+			missing = o.Missing(off+step, end-off-step)
 		}
 	}
 }

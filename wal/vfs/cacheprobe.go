@@ -134,8 +134,8 @@ func (p *cacheProbe) verify(o *osFile, page int64, read func() error) error {
 
 var systemPage = int64(unix.Getpagesize())
 
-// missing returns 0 if the cache is not visible, so that nothing is loaded or paid for in advance.
-func (o *osFile) missing(off, n int64) int64 {
+// Missing returns 0 if the cache is not visible, so that nothing is loaded or paid for in advance.
+func (o *osFile) Missing(off, n int64) int64 {
 	defer runtime.KeepAlive(o.f)
 	if n <= 0 { // cachestat would take 0 for the rest of the file
 		return 0

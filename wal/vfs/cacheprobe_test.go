@@ -206,7 +206,7 @@ func TestFallbacksAreNoted(t *testing.T) {
 	if err := o.Punch(0, DirectAlign); !errors.Is(err, errors.ErrUnsupported) {
 		t.Error("Punch returned", err)
 	}
-	o.writeBack()
+	o.WriteBack()
 	for _, feature := range []string{"direct I/O", "asynchronous I/O", "preallocation", "hole punching",
 		"early writeback", "reads with RWF_NOWAIT"} {
 		wantFallback(t, feature)

@@ -38,7 +38,7 @@ func TestShrinkUnused(t *testing.T) {
 			if err := RemoveLarge(OS(), name); !errors.Is(err, fs.ErrNotExist) {
 				t.Errorf("the second removal returned %v", err)
 			}
-			shrinkUnused(f, func() {})
+			shrinkUnused(removedOSFile{f}, func() {})
 			info, err := f.Stat()
 			must(err)
 			if info.Size() != want {

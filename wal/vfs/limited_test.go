@@ -135,7 +135,11 @@ func TestLoadLeavesAShortQueue(t *testing.T) {
 			for off := int64(0); off < size; off += 256 << 10 { // the bound holds across calls and views
 				vfs.Load(vfs.ScheduledFile(f, turns, iosched.Consumer), off, min(256<<10, size-off))
 			}
-			if queue := time.Until(disk.Journal()); queue > 20*time.Millisecond || vfs.Uncached(f, size-1) {
+			start := time.Now()
+			if err := vfs.Limited(vfs.NewMem(1), disk).SyncDir("."); err != nil {
+				t.Fatal(err)
+			}
+			if queue := time.Since(start); queue > 20*time.Millisecond || vfs.Uncached(f, size-1) {
 				t.Errorf("after a load of %d bytes, the disk has a queue of %v, and the end is uncached: %t",
 					size, queue, vfs.Uncached(f, size-1))
 			}

@@ -33,6 +33,9 @@ func Scheduled(fsys FS, s *iosched.Scheduler, c iosched.Class) FS {
 	if view, ok := fsys.(*scheduledFS); ok {
 		fsys = view.FS
 	}
+	if model, ok := fsys.(simulatedFS); ok {
+		fsys = model.InClass(c.String())
+	}
 	return &scheduledFS{fsys, turns{s, c}}
 }
 
@@ -41,7 +44,11 @@ func ScheduledFile(f File, s *iosched.Scheduler, c iosched.Class) File {
 	if s == nil {
 		return f
 	}
-	return &scheduledFile{File: unscheduled(f), turns: turns{s, c}}
+	f = unscheduled(f)
+	if model, ok := f.(simulatedFile); ok {
+		f = model.InClass(c.String())
+	}
+	return &scheduledFile{File: f, turns: turns{s, c}}
 }
 
 func unscheduled(f File) File {
@@ -259,10 +266,9 @@ func (f *scheduledFile) beginSync() (bytes, ops int64) {
 	return f.takeDirty()
 }
 
+// Punch takes one turn, because the function Punch passes it one step at a time.
 func (f *scheduledFile) Punch(off, n int64) error {
-	for steps := (n + freeStepBytes - 1) / freeStepBytes; steps > 0; steps-- {
-		f.waitToFree()
-	}
+	f.waitToFree()
 	return Punch(f.File, off, n)
 }
 

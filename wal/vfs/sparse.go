@@ -21,12 +21,21 @@ type Sparse interface {
 	Space() (int64, error)
 }
 
-// Punch calls Sparse.Punch. It returns errors.ErrUnsupported if f is not Sparse.
+// Punch calls Sparse.Punch for one step of the range after another, so that other requests reach the disk meanwhile. It
+// returns errors.ErrUnsupported if f is not Sparse.
 func Punch(f File, off, n int64) error {
-	if s, ok := f.(Sparse); ok {
-		return s.Punch(off, n)
+	s, ok := f.(Sparse)
+	if !ok {
+		return errors.ErrUnsupported
 	}
-	return errors.ErrUnsupported
+	for {
+		step := min(n, freeStepBytes-off%freeStepBytes)
+		if err := s.Punch(off, step); err != nil || step == n {
+			return err
+		}
+		off += step
+		n -= step
+	}
 }
 
 // Space calls Sparse.Space. It returns the size of f if f is not Sparse.
@@ -44,11 +53,11 @@ func (o *osFile) Punch(off, n int64) error {
 		return &fs.PathError{Op: "punch", Path: o.f.Name(), Err: errors.ErrUnsupported}
 	}
 	for n > 0 {
-		step := min(n, freeStepBytes-off%freeStepBytes)
-		err := unix.Fallocate(o.fd, unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, off, step)
+		err := unix.Fallocate(o.fd, unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, off, n)
 		if err == nil {
-			off, n = off+step, n-step
-		} else if err != unix.EINTR {
+			break
+		}
+		if err != unix.EINTR {
 			if errors.Is(err, errors.ErrUnsupported) { // EOPNOTSUPP or ENOSYS
 				fallback.Holes.Note(err)
 			}

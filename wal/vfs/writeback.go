@@ -11,8 +11,8 @@ import (
 
 // bufferedFile is a File whose writes stay in a page cache until they are written back.
 type bufferedFile interface {
-	// writeBack starts to write the cached changes. A later Datasync reports any error.
-	writeBack()
+	// WriteBack starts to write the cached changes. A later Datasync reports any error.
+	WriteBack()
 }
 
 // WriteBack starts to write the buffered changes of files that the caller will soon sync together with other files. If
@@ -31,14 +31,14 @@ func WriteBack(files []File) {
 
 func writeBack(f File) {
 	if b, ok := f.(bufferedFile); ok {
-		b.writeBack()
+		b.WriteBack()
 	}
 }
 
 var errOverlayWriteBack = errors.New("overlayfs ignores sync_file_range")
 
-// writeBack does not wait for the writes, because waiting would take their errors away from Datasync.
-func (o *osFile) writeBack() {
+// WriteBack does not wait for the writes, because waiting would take their errors away from Datasync.
+func (o *osFile) WriteBack() {
 	if err := unix.SyncFileRange(o.fd, 0, 0, unix.SYNC_FILE_RANGE_WRITE); isRefusal(err) {
 		fallback.WriteBack.Note(err)
 	} else if o.fileSystem().overlay {
