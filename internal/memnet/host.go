@@ -23,7 +23,7 @@ type Host struct {
 	listeners []net.Listener
 }
 
-// Host returns the endpoint of a new process. The number must be between 1 and 255.
+// Host returns the endpoint of a new process. The number must be between 1 and 65535.
 func (s *Switch) Host(id int) *Host { return &Host{sw: s, id: id} }
 
 // ID returns the host's number.
@@ -32,7 +32,12 @@ func (h *Host) ID() int { return h.id }
 // HostName returns the name that resolves to the address of a host.
 func HostName(id int) string { return fmt.Sprint("host-", id) }
 
-func addressOf(id int) netip.Addr { return netip.AddrFrom4([4]byte{127, 0, 0, byte(id)}) }
+func addressOf(id int) netip.Addr { return netip.AddrFrom4([4]byte{127, 0, byte(id >> 8), byte(id)}) }
+
+func hostAt(addr netip.Addr) int {
+	ip := addr.As16()
+	return int(ip[14])<<8 | int(ip[15])
+}
 
 // Listen listens on addr, which must have the host's IP address.
 func (h *Host) Listen(addr string) (net.Listener, error) {
@@ -56,7 +61,7 @@ func (h *Host) LookupHost(ctx context.Context, name string) ([]string, error) {
 	if err := pause(ctx, lookupTime); err != nil {
 		return nil, &net.DNSError{UnwrapErr: err, Err: "i/o timeout", Name: name, IsTimeout: true}
 	}
-	var id uint8
+	var id uint16
 	if _, err := fmt.Sscanf(name, "host-%d", &id); err != nil {
 		return nil, &net.DNSError{Err: "no such host", Name: name, IsNotFound: true}
 	}
@@ -70,7 +75,7 @@ func (h *Host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: err}
 	}
 	for {
-		l, delay, lost := h.attempt(int(remote.Addr().As16()[15]))
+		l, delay, lost := h.attempt(hostAt(remote.Addr()))
 		if err := pause(ctx, delay); err != nil {
 			return nil, opError("dial", remote, err)
 		}
@@ -107,7 +112,7 @@ func (h *Host) attempt(to int) (l link, delay time.Duration, lost bool) {
 	if s.faults[l]&(LosesAll|LosesDialled) != 0 || s.faults[l.reverse()]&LosesAll != 0 {
 		return l, synRetry, true
 	}
-	return l, s.delay / 2, false
+	return l, (s.delayMin + s.delayMax) / 2, false
 }
 
 func (h *Host) connect(l link, port uint16) (net.Conn, error) {

@@ -1,5 +1,6 @@
-// Package memnet is an in-memory TCP network for tests. A goroutine that waits for this network is durably blocked in
-// the sense of testing/synctest, so that servers and clients can run on the simulated clock.
+// Package memnet is an in-memory TCP network for tests and for the latency check of the gate.
+// A goroutine that waits for this network is durably blocked in the sense of testing/synctest, so that servers and
+// clients can run on the simulated clock.
 //
 // The network opens no socket and asks no name server. The errors are those of package net. A write blocks while the
 // connection's window is full.

@@ -1,6 +1,7 @@
 package memnet
 
 import (
+	"math"
 	"slices"
 	"time"
 )
@@ -9,26 +10,42 @@ import (
 type SlowLink struct {
 	Delay          time.Duration // added to each direction
 	BytesPerSecond float64
+	// FairQueueing lets a small write pass the queue if its connection has no backlog, as Linux's fq_codel does.
+	FairQueueing bool
 
 	free [2]time.Time // when the link has sent its queue, in each direction; guarded by Switch.mu
 }
 
 const (
 	// queueTime is how much of a slow link's queue one connection may fill, as with TCP's congestion window.
-	queueTime   = 50 * time.Millisecond
-	packetBytes = 8 << 10
+	queueTime = 50 * time.Millisecond
+	// A packet has packetBytes, or what a faster link sends in packetTime.
+	packetBytes, packetTime = 8 << 10, 500 * time.Microsecond
 )
 
 const outward, inward = 0, 1
 
-// pass queues a packet, and returns how long the packet takes. A nil link takes no time.
-func (l *SlowLink) pass(direction, bytes int) time.Duration {
+// pass queues a packet, and returns how long the packet takes. A nil link takes no time. The connection of a lone
+// packet has no backlog.
+func (l *SlowLink) pass(direction, bytes int, lone bool) time.Duration {
 	if l == nil {
 		return 0
 	}
-	wait := max(0, time.Until(l.free[direction])) + time.Duration(float64(bytes)/l.BytesPerSecond*float64(time.Second))
+	transfer := time.Duration(float64(bytes) / l.BytesPerSecond * float64(time.Second))
+	wait := max(0, time.Until(l.free[direction])) + transfer
 	l.free[direction] = time.Now().Add(wait)
+	if l.FairQueueing && lone && bytes <= SmallPacketBytes {
+		return transfer
+	}
 	return wait
+}
+
+// largestPacket returns the most bytes that the link delivers at once.
+func (l *SlowLink) largestPacket() int {
+	if l == nil {
+		return math.MaxInt
+	}
+	return max(packetBytes, int(l.BytesPerSecond*packetTime.Seconds()))
 }
 
 // slowLinkDelay returns the latency that slow links add to a wire.
@@ -48,21 +65,24 @@ func (w *wire) queueAtSlowLinks(now time.Time) {
 	if out == nil && in == nil {
 		return
 	}
-	wait, queued := time.Duration(0), 0
-	for i := 0; i < len(w.chunks); i++ {
-		if c := w.chunks[i]; !c.queued {
-			if c.due.After(now) || wait > queueTime && queued >= packetBytes {
-				return
-			}
-			if len(c.data) > packetBytes {
-				w.chunks = slices.Insert(w.chunks, i, chunk{data: c.data[:packetBytes]})
-				w.chunks[i+1].data = c.data[packetBytes:]
-			}
-			bytes := len(w.chunks[i].data)
-			w.chunks[i].due = now.Add(max(wait, out.pass(outward, bytes), in.pass(inward, bytes)))
-			w.chunks[i].queued = true
+	largest := min(out.largestPacket(), in.largestPacket())
+	for ; w.queued < len(w.chunks); w.queued++ {
+		var wait time.Duration
+		if w.queued > 0 {
+			wait = w.chunks[w.queued-1].due.Sub(now)
 		}
-		wait = w.chunks[i].due.Sub(now)
-		queued += len(w.chunks[i].data)
+		c := w.chunks[w.queued]
+		if c.due.After(now) || wait > queueTime && w.queuedBytes >= packetBytes {
+			return
+		}
+		if len(c.data) > largest {
+			w.chunks = slices.Insert(w.chunks, w.queued+1, chunk{c.due, c.data[largest:]})
+			c.data = c.data[:largest]
+		}
+		bytes, lone := len(c.data), w.queuedBytes <= SmallPacketBytes
+		c.due = now.Add(max(wait, out.pass(outward, bytes, lone), in.pass(inward, bytes, lone)))
+		w.chunks[w.queued] = c
+		w.queuedBytes += bytes
+		w.deliverAt(c.due)
 	}
 }

@@ -29,7 +29,8 @@ type Switch struct {
 	mu          sync.Mutex // guards the fields below, the hosts, and all streams; never held while blocking
 	wires       []*wire    // in the order of their creation
 	created     uint64     // wires so far
-	delay       time.Duration
+	delayMin    time.Duration
+	delayMax    time.Duration
 	window      int
 	lookupTime  time.Duration
 	faults      map[link]LinkFault
@@ -60,10 +61,12 @@ const (
 // NewSwitch returns a switch without faults. It calls delivered under its lock whenever bytes arrive. The data is nil
 // for the end of a stream.
 func NewSwitch(seed uint64, delivered func(from, to int, data []byte)) *Switch {
-	return &Switch{
-		seed: seed, delivered: delivered, delay: DefaultDelay, window: DefaultWindow,
+	s := &Switch{
+		seed: seed, delivered: delivered, window: DefaultWindow,
 		faults: map[link]LinkFault{}, misdirected: map[link]int{}, slow: map[int]*SlowLink{}, paused: map[int]bool{},
 	}
+	s.SetDelay(DefaultDelay)
+	return s
 }
 
 // change applies a change of the settings to all connections.
@@ -95,7 +98,12 @@ func (s *Switch) Cut(from, to int, on bool) { s.SetFault(from, to, LosesAll, on)
 func (s *Switch) Heal() { s.change(func() { clear(s.faults) }) }
 
 // SetDelay sets the one-way latency, which varies between 0.1 and 1.1 times d.
-func (s *Switch) SetDelay(d time.Duration) { s.change(func() { s.delay = d }) }
+func (s *Switch) SetDelay(d time.Duration) { s.SetDelayRange(d/10, d/10+d) }
+
+// SetDelayRange makes the one-way latency vary evenly between two different values.
+func (s *Switch) SetDelayRange(least, most time.Duration) {
+	s.change(func() { s.delayMin, s.delayMax = least, most })
+}
 
 // SetWindow sets the number of bytes, in flight or unread, at which the writer of a connection blocks.
 func (s *Switch) SetWindow(bytes int) { s.change(func() { s.window = bytes }) }
@@ -104,7 +112,11 @@ func (s *Switch) SetWindow(bytes int) { s.change(func() { s.window = bytes }) }
 func (s *Switch) SetLookupTime(d time.Duration) { s.change(func() { s.lookupTime = d }) }
 
 // SetLink makes a host's link slow. The value nil restores the link.
-func (s *Switch) SetLink(host int, l *SlowLink) { s.change(func() { s.slow[host] = l }) }
+func (s *Switch) SetLink(host int, l *SlowLink) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.slow[host] = l
+}
 
 // Pause stops or resumes the traffic of a host, whose connections stay open and which still accepts new ones. To all
 // other hosts, it then looks like a stopped process. Its timers keep running, which a real pause would stop too.

@@ -93,3 +93,41 @@ func TestDialIncludesTheLookup(t *testing.T) {
 		expect(t, "dial a name", err, context.DeadlineExceeded)
 	})
 }
+
+func TestHostWithALargeNumber(t *testing.T) {
+	onSwitch(t, func(t *testing.T, s *Switch, _, _ net.Conn) {
+		_, err := s.Host(258).Listen("127.0.1.2:2")
+		expect(t, "listen", err, nil)
+		_, err = s.Host(1).Dial(t.Context(), HostName(258)+":2")
+		expect(t, "dial", err, nil)
+	})
+}
+
+// With fair queueing, a packet passes the backlog of another connection, but not the backlog of its own connection.
+func TestFairQueueing(t *testing.T) {
+	for _, fair := range []bool{false, true} {
+		onSwitch(t, func(t *testing.T, s *Switch, bulk, bulkPeer net.Conn) {
+			l, err := s.Host(2).Listen("127.0.0.2:2")
+			expect(t, "listen", err, nil)
+			sparse, err := s.Host(1).Dial(t.Context(), "host-2:2")
+			expect(t, "dial", err, nil)
+			sparsePeer, err := l.Accept()
+			expect(t, "accept", err, nil)
+			s.SetLink(1, &SlowLink{BytesPerSecond: 1e6, FairQueueing: fair})
+			start := time.Now()
+			_, err = bulk.Write(make([]byte, 100e3))
+			expect(t, "write", err, nil)
+			time.Sleep(2 * DefaultDelay)
+			expect(t, "transfer", transfer(sparse, sparsePeer, 1), nil)
+			if passed := time.Since(start) < 4*DefaultDelay; passed != fair {
+				t.Errorf("fair queueing: %t; the packet took %v", fair, time.Since(start))
+			}
+			expect(t, "transfer", transfer(bulk, bulkPeer, 1), nil)
+			_, err = io.ReadFull(bulkPeer, make([]byte, 100e3))
+			expect(t, "read", err, nil)
+			if took := time.Since(start); took < 100*time.Millisecond {
+				t.Errorf("100 KB took %v at 1 MB/s", took)
+			}
+		})
+	}
+}

@@ -16,14 +16,15 @@ type wire struct {
 	rng          *rand.Rand // one per wire, so that the order of simultaneous closes does not affect a run
 	chunks       []chunk
 	bytes        int // of the chunks
-	timer        *time.Timer
-	since        time.Time // when the retransmit timeout began: at the last delivery, or the first send after idling
+	// The due times of the first chunks include the wait at the slow links.
+	queued, queuedBytes int
+	timer               *time.Timer // see schedule
+	since               time.Time   // when the retransmit timeout began: at the last delivery, or the first send after idling
 }
 
 type chunk struct {
-	due    time.Time
-	data   []byte // nil marks the end of the stream
-	queued bool   // the due time includes the wait at the slow links
+	due  time.Time
+	data []byte // nil marks the end of the stream
 }
 
 func (s *Switch) addWire(w *wire) {
@@ -36,7 +37,7 @@ func (s *Switch) addWire(w *wire) {
 
 // drop removes the wire of a stream that has failed.
 func (w *wire) drop() {
-	w.chunks = nil
+	w.chunks, w.queued = nil, 0
 	w.sw.wires = slices.DeleteFunc(w.sw.wires, func(other *wire) bool { return other == w })
 }
 
@@ -47,10 +48,12 @@ func (w *wire) breakConnection(errno syscall.Errno) {
 
 // send queues data for delivery after a random delay, preserving order.
 func (w *wire) send(data []byte) {
-	jitter := time.Duration(w.rng.Int64N(int64(w.sw.delay)))
-	due := time.Now().Add(w.slowLinkDelay() + w.sw.delay/10 + jitter)
-	if k := len(w.chunks); k > 0 && due.Before(w.chunks[k-1].due) {
+	jitter := time.Duration(w.rng.Int64N(int64(w.sw.delayMax - w.sw.delayMin)))
+	due := time.Now().Add(w.slowLinkDelay() + w.sw.delayMin + jitter)
+	if k := len(w.chunks); k > 0 && !due.After(w.chunks[k-1].due) {
 		due = w.chunks[k-1].due
+	} else {
+		w.deliverAt(due)
 	}
 	w.chunks = append(w.chunks, chunk{due: due, data: data})
 	w.bytes += len(data)
@@ -59,6 +62,10 @@ func (w *wire) send(data []byte) {
 		w.schedule()
 	}
 }
+
+// deliverAt gives a chunk its own timer. The latency check follows timers back to their causes, so the timer of a
+// message must be set by its sender.
+func (w *wire) deliverAt(due time.Time) { time.AfterFunc(time.Until(due), w.deliver) }
 
 // losesFirst reports whether the link loses the oldest chunk.
 func (w *wire) losesFirst() bool {
@@ -72,8 +79,8 @@ func (w *wire) losesFirst() bool {
 	return w.sw.faults[w.link]&matching != 0
 }
 
-// schedule arranges for the deliver method to run when the oldest chunk is due. If the link loses that chunk, the
-// method runs when the connection times out instead.
+// schedule arranges for the deliver method to run if the oldest chunk has missed its own timer. If the link loses that
+// chunk, the method runs when the connection times out.
 func (w *wire) schedule() {
 	if len(w.chunks) == 0 {
 		return
@@ -81,6 +88,8 @@ func (w *wire) schedule() {
 	due := w.chunks[0].due
 	if w.losesFirst() {
 		due = w.since.Add(RetransmitTimeout)
+	} else if due.After(time.Now()) {
+		return
 	}
 	if wait := max(0, time.Until(due)); w.timer == nil {
 		w.timer = time.AfterFunc(wait, w.deliver)
@@ -112,6 +121,10 @@ func (w *wire) deliver() {
 		w.chunks[0] = chunk{}
 		w.chunks = w.chunks[1:]
 		w.bytes -= len(first.data)
+		if w.queued > 0 {
+			w.queued--
+			w.queuedBytes -= len(first.data)
+		}
 		w.stream.arrive(first.data)
 		w.sw.delivered(w.from, w.to, first.data)
 	}
