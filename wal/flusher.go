@@ -8,6 +8,7 @@ import (
 
 	"dyno/internal/iosched"
 	"dyno/internal/mutant"
+	"dyno/internal/waits"
 	"dyno/wal/vfs"
 )
 
@@ -160,6 +161,7 @@ func newFlusher(l *Log) *flusher {
 // run is the flusher's main loop. It writes queued submissions until the queue is closed.
 func (w *flusher) run() {
 	defer close(w.l.flusherDone)
+	waits.Take(waits.Flusher)
 	quiet := time.AfterFunc(time.Hour, w.l.queue.wake)
 	defer quiet.Stop()
 	var set []*Append

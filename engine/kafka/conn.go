@@ -16,6 +16,7 @@ import (
 	"dyno/internal/mutant"
 	"dyno/internal/stages"
 	"dyno/internal/tlsconn"
+	"dyno/internal/waits"
 )
 
 // conn is one client connection. It has a reader goroutine and a writer goroutine.
@@ -125,6 +126,7 @@ func newConn(s *Server, nc net.Conn, e *Endpoint) *conn {
 func (c *conn) read() {
 	defer c.srv.wg.Done()
 	pprof.SetGoroutineLabels(pprof.WithLabels(c.ctx, pprof.Labels("dyno", "kafka reader")))
+	waits.Take(waits.Connection)
 	defer func() {
 		c.srv.partial.release(int64(c.rd.taken))
 		c.srv.budget.release(int64(c.rd.taken))
@@ -150,6 +152,7 @@ func (c *conn) read() {
 			if !c.request(f) || !c.bareLogin() {
 				return
 			}
+			waits.Take(waits.Connection)
 			c.pause()
 		}
 		if served {

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"dyno/internal/access"
+	"dyno/internal/waits"
 )
 
 // header is a decoded Kafka request header (header version 1 or 2).
@@ -112,6 +113,7 @@ func (c *conn) request(f []byte) bool {
 		return false
 	}
 	h, body, ok := parseHeader(f)
+	waits.Take(waits.Role(h.key))
 	if h.key != keyProduce {
 		c.rd.skip(len(f))
 	}
@@ -173,6 +175,7 @@ func decode(h header, body []byte) (kmsg.Request, bool) {
 // run executes a queued request and writes its response to the output buffer. It runs on the writer goroutine and may
 // block.
 func (c *conn) run(k *call) {
+	waits.Take(waits.Role(k.key))
 	var resp kmsg.Response
 	switch {
 	case k.fetch != nil:

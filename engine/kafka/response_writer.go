@@ -4,6 +4,8 @@ import (
 	"net"
 	"runtime/pprof"
 	"time"
+
+	"dyno/internal/waits"
 )
 
 // flushBytes is the amount of buffered output at which the writer goroutine flushes, even if more responses are ready.
@@ -16,6 +18,7 @@ func (c *conn) write() {
 	pprof.SetGoroutineLabels(pprof.WithLabels(c.ctx, pprof.Labels("dyno", "kafka writer")))
 	defer c.cleanup()
 	for {
+		waits.Take(waits.Connection)
 		e, ok, done := c.ring.first()
 		switch {
 		case done:
@@ -27,6 +30,7 @@ func (c *conn) write() {
 			}
 			continue
 		case e.prod != nil:
+			waits.Take(waits.Role(keyProduce))
 			if !c.awaitProduce(e.prod) || !c.replyProduce(e.prod) {
 				return
 			}

@@ -21,12 +21,13 @@ import (
 
 // The new code is in files of its own, so the changes only have to call it.
 //
-//go:embed runtime.go.txt maps.go.txt
+//go:embed runtime.go.txt maps.go.txt sync.go.txt
 var additions embed.FS
 
 // added lists the files of additions by their paths in the standard library.
 var added = map[string]string{
 	"runtime/seeded.go": "runtime.go.txt", "internal/runtime/maps/seeded.go": "maps.go.txt",
+	"sync/seeded.go": "sync.go.txt",
 }
 
 // change describes one replacement in a file of the standard library. Every occurrence of the old text is replaced.
@@ -79,6 +80,15 @@ var changes = []change{
 		`since, cause := lockWaitSince(reason), lastWait
 		goparkunlock(&root.lock, reason, traceBlockSync, 4+skipframes)
 		if since != 0 && gp.bubble.now > since { lastWait = waitHook(since, cause, true) }`},
+	{"runtime/proc.go", "\tmcall(park_m)\n}", `since := parkedSince(gp, reason)
+	mcall(park_m)
+	if since != 0 && lateWakeHook != nil && gp.bubble != nil && gp.bubble.now > since { lateWakeHook() }
+}`},
+	after("sync/mutex.go", "\tm.mu.Lock()\n", "noteLock(m, lockTaken)\n"),
+	{"sync/mutex.go", "return m.mu.TryLock()", "return noteTried(m, m.mu.TryLock())"},
+	before("sync/mutex.go", "\tm.mu.Unlock()\n", "noteLock(m, lockReleased)\n"),
+	after("sync/rwmutex.go", "func (rw *RWMutex) RLock() {", "noteLock(&rw.w, lockTaken)"),
+	after("sync/rwmutex.go", "func (rw *RWMutex) RUnlock() {", "noteLock(&rw.w, lockReleased)"),
 }
 
 // byRelease holds the changes whose text differs between Go 1.26 and Go 1.27. The first list that fits is applied.

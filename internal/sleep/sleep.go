@@ -4,6 +4,8 @@ package sleep
 import (
 	"context"
 	"time"
+
+	"dyno/internal/waits"
 )
 
 // For waits until d has passed or ctx has ended. It returns false if ctx has ended.
@@ -25,12 +27,16 @@ type Mutex chan struct{}
 func NewMutex() Mutex { return make(Mutex, 1) }
 
 // Lock waits until the mutex is free, and takes it.
-func (m Mutex) Lock() { m <- struct{}{} }
+func (m Mutex) Lock() {
+	m <- struct{}{}
+	waits.Locked(m, true)
+}
 
 // TryLock takes the mutex if it is free, and reports whether it did.
 func (m Mutex) TryLock() bool {
 	select {
 	case m <- struct{}{}:
+		waits.Locked(m, false)
 		return true
 	default:
 		return false
@@ -41,6 +47,7 @@ func (m Mutex) TryLock() bool {
 func (m Mutex) LockUnless(ctx context.Context) error {
 	select {
 	case m <- struct{}{}:
+		waits.Locked(m, true)
 		if ctx.Err() != nil {
 			m.Unlock()
 			return ctx.Err()
@@ -52,4 +59,7 @@ func (m Mutex) LockUnless(ctx context.Context) error {
 }
 
 // Unlock releases the mutex.
-func (m Mutex) Unlock() { <-m }
+func (m Mutex) Unlock() {
+	waits.Unlocked(m)
+	<-m
+}
