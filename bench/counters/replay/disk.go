@@ -167,6 +167,7 @@ func (d *disk) sync() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.count.syncs++
+	diskCallers.charge(1, "fsyncs")
 	return nil
 }
 
@@ -214,6 +215,8 @@ func (f *file) ReadAt(p []byte, off int64) (n int, err error) {
 	}
 	f.d.count.reads++
 	f.d.count.readBytes += int64(n)
+	diskCallers.charge(1, "read-calls")
+	diskCallers.charge(int64(n), "read-bytes")
 	return n, err
 }
 
@@ -221,6 +224,7 @@ func (f *file) Writev(bufs [][]byte, off int64) (total int64, err error) {
 	f.d.mu.Lock()
 	defer f.d.mu.Unlock()
 	f.d.count.writes++
+	diskCallers.charge(1, "write-calls")
 	for _, b := range bufs {
 		if err := f.grow(off + total + int64(len(b))); err != nil {
 			return total, err
@@ -231,6 +235,7 @@ func (f *file) Writev(bufs [][]byte, off int64) (total int64, err error) {
 		}
 	}
 	f.d.count.writtenBytes += total
+	diskCallers.charge(total, "disk-bytes")
 	return total, nil
 }
 
@@ -247,6 +252,7 @@ func (f *file) BeginDirect(p []byte, off int64) error {
 func (f *file) ReadDirect(p []byte, off int64) (int, error) {
 	f.d.mu.Lock()
 	f.d.count.directBytes += int64(len(p))
+	diskCallers.charge(int64(len(p)), "uncached-bytes")
 	f.d.mu.Unlock()
 	return f.ReadAt(p, off)
 }
@@ -280,6 +286,7 @@ func (f *file) Punch(off, n int64) error {
 	f.d.mu.Lock()
 	defer f.d.mu.Unlock()
 	f.d.count.writes++
+	diskCallers.charge(1, "write-calls")
 	for ; n > 0 && off < f.n.size; off, n = off+vfs.DirectAlign, n-vfs.DirectAlign {
 		clear(f.n.at(off)[:vfs.DirectAlign])
 		f.n.holes[off/vfs.DirectAlign] = true

@@ -77,8 +77,9 @@ func newMeter(c *cluster) *meter { return &meter{c: c, sum: make([]int64, len(re
 // Reading the nodes' counters allocates memory, so both methods read them while allocations are not being counted.
 func (m *meter) start() {
 	m.read(-1)
+	diskCallers.setMeasuring(true)
 	runtime.ReadMemStats(&m.mem)
-	if explained != "" {
+	if explainsAllocations() {
 		runtime.MemProfileRate = 1
 	}
 }
@@ -89,6 +90,7 @@ func (m *meter) stop() {
 	runtime.ReadMemStats(&m.mem)
 	m.sum[allocs] += int64(m.mem.Mallocs - mallocs)
 	m.sum[allocBytes] += int64(m.mem.TotalAlloc - bytes)
+	diskCallers.setMeasuring(false)
 	m.read(1)
 }
 

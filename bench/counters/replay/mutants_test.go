@@ -56,14 +56,19 @@ func TestMutants(t *testing.T) {
 	}
 }
 
-// The explanation of a failed counter names the function that allocates.
+// The explanation of a failed counter names the function that allocates, or that calls the disk.
 func TestMutantsAreNamed(t *testing.T) {
-	var said strings.Builder
-	cmd := exec.CommandContext(t.Context(), os.Args[0])
-	cmd.Env = append(os.Environ(), replay.ChildEnv+"=append-allocate", "DYNO_REPLAY_EXPLAIN=three/produce/allocs")
-	cmd.Stderr = &said
-	if err := cmd.Run(); err != nil || !strings.Contains(said.String(), "mutant.Waste ") {
-		t.Errorf("%v: %s", err, said.String())
+	for _, c := range []struct{ mutant, counter, want string }{
+		{"append-allocate", "three/produce/allocs", "mutant.Waste "},
+		{"two-syncs", "three/produce/fsyncs", "wal.flusher.datasync (from "},
+	} {
+		var said strings.Builder
+		cmd := exec.CommandContext(t.Context(), os.Args[0])
+		cmd.Env = append(os.Environ(), replay.ChildEnv+"="+c.mutant, "DYNO_REPLAY_EXPLAIN="+c.counter)
+		cmd.Stderr = &said
+		if err := cmd.Run(); err != nil || !strings.Contains(said.String(), c.want) {
+			t.Errorf("%s: got %v and %q, want %q", c.mutant, err, said.String(), c.want)
+		}
 	}
 }
 

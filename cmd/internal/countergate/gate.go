@@ -70,7 +70,7 @@ func (c *Config) Check(ctx context.Context, out io.Writer, base string) (err err
 		return err
 	}
 	report := gate.JudgeCounters(in)
-	c.nameAllocators(ctx, report)
+	c.nameFunctions(ctx, report)
 	if in.Head.Note != "" {
 		report.Notes = append(report.Notes, in.Head.Note)
 	}
@@ -82,21 +82,26 @@ func (c *Config) Check(ctx context.Context, out io.Writer, base string) (err err
 	return c.publish(out, report, in.Head)
 }
 
-// nameAllocators adds the functions that allocate most to the first failed counter of allocations.
-func (c *Config) nameAllocators(ctx context.Context, report *gate.Report) {
-	i := slices.IndexFunc(report.Rows, func(row gate.Row) bool {
-		metric := path.Base(row.Name)
-		return row.Verdict == gate.Fail && (metric == counters.Allocs || metric == counters.AllocBytes)
+// explainable lists the metrics that the replay can split by function.
+var explainable = []string{counters.Allocs, counters.AllocBytes, "fsyncs", "write-calls", "disk-bytes", "read-calls",
+	"read-bytes", "uncached-bytes"}
+
+// nameFunctions adds the functions that contribute most to the explainable counter that has risen most.
+func (c *Config) nameFunctions(ctx context.Context, report *gate.Report) {
+	failed := slices.DeleteFunc(slices.Clone(report.Rows), func(row gate.Row) bool {
+		return row.Verdict != gate.Fail || !slices.Contains(explainable, path.Base(row.Name))
 	})
 	exe, err := os.Executable()
-	if i < 0 || err != nil || c.Counters != "" {
+	if len(failed) == 0 || err != nil || c.Counters != "" {
 		return
 	}
+	factor := func(row gate.Row) float64 { return *row.Head / *row.Base }
+	worst := slices.MaxFunc(failed, func(a, b gate.Row) int { return cmp.Compare(factor(a), factor(b)) })
 	var stderr strings.Builder
 	cmd := exec.CommandContext(ctx, exe, "replay")
-	cmd.Env, cmd.Stderr = append(os.Environ(), "GODEBUG=", "DYNO_REPLAY_EXPLAIN="+report.Rows[i].Name), &stderr
+	cmd.Env, cmd.Stderr = append(os.Environ(), "GODEBUG=", "DYNO_REPLAY_EXPLAIN="+worst.Name), &stderr
 	if cmd.Run() == nil && stderr.Len() > 0 { // the verdict does not depend on this replay
-		report.Text += "; " + strings.TrimSpace(stderr.String())
+		report.Text += "; in " + worst.Name + ", " + strings.TrimSpace(stderr.String())
 	}
 }
 
