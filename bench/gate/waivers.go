@@ -13,7 +13,9 @@ import (
 
 // Waiver temporarily allows a metric to exceed its base by a given amount.
 type Waiver struct {
-	Metric  string  // a name or a pattern; "func NAME" stands for the work of a function in any metric
+	// Metric is a name or a pattern. "func NAME" stands for the work of a function in any metric, and "wait NAME" for
+	// the new waits that involve a function.
+	Metric  string
 	Share   float64 // allowed increase as a fraction of the baseline value; 0 if Value is set
 	Value   float64 // allowed increase in the metric's unit; 0 if Share is set
 	Reason  string
@@ -32,6 +34,7 @@ type waiversFile struct {
 	Waivers []struct {
 		Metric   string `yaml:"metric" doc:"name of the metric, as in the report; * stands for any workload"`
 		Function string `yaml:"function" doc:"instead of a metric: the function whose work may grow, as in the report"`
+		Wait     string `yaml:"wait" doc:"instead of a metric and an increase: a function that may cause new waits"`
 		Allow    string `yaml:"allow" doc:"allowed increase: 3%, or a number in the metric's unit"`
 		Reason   string `yaml:"reason" doc:"why the increase is acceptable"`
 		Expires  string `yaml:"expires" doc:"expiry date, such as 2027-01-31"`
@@ -66,7 +69,13 @@ func ReadWaivers(name string, raw []byte, known func(metric string) bool, now ti
 			at := fmt.Sprintf("waivers.%d.%s", i, key)
 			return fmt.Errorf("%w: %w", ErrWaiver, doc.Errorf(at, "%q: %w", w.Metric, fmt.Errorf(format, args...)))
 		}
-		if x.Function != "" {
+		if x.Wait != "" {
+			w.Metric = "wait " + x.Wait
+			if x.Metric+x.Function+x.Allow != "" {
+				return nil, fail("wait", "a waiver for a wait has only a reason and an expiry date")
+			}
+			x.Allow = "1"
+		} else if x.Function != "" {
 			if w.Metric = "func " + x.Function; x.Metric != "" || !strings.HasSuffix(strings.TrimSpace(x.Allow), "%") {
 				return nil, fail("function", "a waiver for a function names no metric, and allows a percentage")
 			}

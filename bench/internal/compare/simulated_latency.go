@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -102,7 +101,7 @@ func leftOutIfUnsupported(err error) error {
 // buildCheck builds the probes of both commits, and compares their sources. If this program's workloads need a name
 // that the base lacks, both commits run the workloads of the base.
 func (c *Comparison) buildCheck(ctx context.Context, b *build.Builder, base, head build.Commit) (simtime.Check, error) {
-	check, err := c.buildCheckFrom(ctx, simtime.Source, b, base, head)
+	check, err := c.buildCheckFrom(ctx, simtime.OwnSource, b, base, head)
 	if !errors.Is(err, simtime.ErrLeftOut) {
 		return check, err
 	}
@@ -122,7 +121,7 @@ func (c *Comparison) buildCheck(ctx context.Context, b *build.Builder, base, hea
 	return older, olderErr
 }
 
-func (c *Comparison) buildCheckFrom(ctx context.Context, source fs.FS, b *build.Builder,
+func (c *Comparison) buildCheckFrom(ctx context.Context, source simtime.Source, b *build.Builder,
 	base, head build.Commit) (simtime.Check, error) {
 	check := simtime.Check{Metric: c.Metric}
 	old, err := c.buildProbe(ctx, source, b, base, paired.Base)
@@ -134,16 +133,17 @@ func (c *Comparison) buildCheckFrom(ctx context.Context, source fs.FS, b *build.
 		return check, err
 	}
 	check.Base, check.Head = old.Probe, changed.Probe
+	check.HeadLine = changed.Line
 	if check.Waivers, err = simtime.NewWaivers(old, changed); err != nil {
 		return check, &benchmark.BadHead{Err: err}
 	}
 	if c.headMutant == nil { // a mutant changes no source
-		check.Changed, err = simtime.ChangedFunctions(old, changed)
+		check.Changes, err = simtime.FindChanges(ctx, old, changed)
 	}
 	return check, err
 }
 
-func (c *Comparison) buildProbe(ctx context.Context, source fs.FS, b *build.Builder, commit build.Commit,
+func (c *Comparison) buildProbe(ctx context.Context, source simtime.Source, b *build.Builder, commit build.Commit,
 	side paired.Side) (*simtime.Built, error) {
 	tree, err := b.Checkout(ctx, commit)
 	if err != nil {

@@ -2,7 +2,6 @@ package compare_test
 
 import (
 	"io"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"testing"
@@ -34,8 +33,9 @@ func TestLongBaseRunsItsOwnWorkloads(t *testing.T) {
 	if os.Getenv("DYNO_LONG") == "" {
 		t.Skip("builds the engine with a patched runtime: run make test-slow")
 	}
-	defer func(source fs.FS) { simtime.Source = source }(simtime.Source)
-	simtime.Source = fstest.MapFS{"probe/main.go": {Data: []byte("package main\nfunc main() { newFeature() }\n")}}
+	defer func(source simtime.Source) { simtime.OwnSource = source }(simtime.OwnSource)
+	simtime.OwnSource = simtime.Source{
+		"probe": fstest.MapFS{"main.go": {Data: []byte("package main\nfunc main() { newFeature() }\n")}}}
 	l, err := compare.RunLatency(t.Context(), lab.Options{Out: io.Discard, Err: io.Discard},
 		compare.Request{Base: "HEAD", Head: "HEAD", Metric: "bulk"}, compare.ForGate)
 	if err != nil || l.Verdict != gate.Pass {

@@ -3,10 +3,8 @@ package simtime
 import (
 	"bytes"
 	"context"
-	"embed"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"os/exec"
 	"path"
@@ -19,9 +17,6 @@ import (
 	"dyno/bench/build"
 	"dyno/internal/seeded"
 )
-
-//go:embed probe/*.go probe/*/*.go
-var source embed.FS
 
 const (
 	// home is the directory of this package in a checkout.
@@ -47,17 +42,6 @@ type Variant struct {
 	Sets []string
 }
 
-// Source is the source of this program's probe.
-var Source fs.FS = source
-
-// SourceIn returns the source of the probe that a tree has, or nil if that probe is too old to count work.
-func SourceIn(tree *build.Tree) fs.FS {
-	if _, err := os.Stat(filepath.Join(tree.Dir(), Package, "work")); err != nil {
-		return nil
-	}
-	return os.DirFS(filepath.Join(tree.Dir(), home))
-}
-
 // uncounted matches the packages whose statements are not counted: the runtime, and what the clients and the model use
 // much more than the broker.
 var uncounted = regexp.MustCompile(`^(runtime|internal|testing|sync|time|unsafe|math/bits|math/rand|dyno/bench)(/|$)|` +
@@ -65,7 +49,7 @@ var uncounted = regexp.MustCompile(`^(runtime|internal|testing|sync|time|unsafe|
 
 // Build replaces the probe in a tree with the given source, and builds it. Errors: ErrLeftOut, build.ErrBuild and
 // build.ErrTool.
-func Build(ctx context.Context, source fs.FS, tree *build.Tree, v Variant) (*Built, error) {
+func Build(ctx context.Context, source Source, tree *build.Tree, v Variant) (*Built, error) {
 	root, err := tree.GoRoot(ctx)
 	if err != nil {
 		return nil, err
@@ -73,13 +57,8 @@ func Build(ctx context.Context, source fs.FS, tree *build.Tree, v Variant) (*Bui
 	// Go refuses an overlay below its module cache, which is where it stores the toolchains that it downloads.
 	dir := filepath.Join(tree.Dir(), home)
 	link, overlay := filepath.Join(dir, "_go"), filepath.Join(dir, "_overlay")
-	if err := errors.Join(os.RemoveAll(dir), os.CopyFS(dir, source), os.Symlink(root, link)); err != nil {
+	if err := errors.Join(source.install(tree), os.Symlink(root, link)); err != nil {
 		return nil, err
-	}
-	if _, err := os.Stat(filepath.Join(tree.Dir(), "engine", "backup")); err != nil { // the commit is too old
-		if err := os.RemoveAll(filepath.Join(dir, "probe", "backup.go")); err != nil {
-			return nil, err
-		}
 	}
 	if err := seeded.Write(link, overlay); errors.Is(err, seeded.ErrVersion) {
 		return nil, fmt.Errorf("%w: %w", ErrLeftOut, err)

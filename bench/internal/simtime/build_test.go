@@ -1,7 +1,9 @@
 package simtime
 
 import (
+	"io/fs"
 	"math/rand/v2"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -33,5 +35,22 @@ func TestPatternsMatchExactlyTheCountedPackages(t *testing.T) {
 	got := countedPatterns([]string{"dyno/bench/gate", "dyno/engine", "dyno/engine/kafka", "math", "math/bits"})
 	if want := []string{"dyno/engine/...", "math"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+// A model's list of embedded files can fall behind its directory.
+func TestModelsAreComplete(t *testing.T) {
+	for model, source := range OwnSource {
+		files, _ := filepath.Glob(filepath.Join("..", "..", "..", "internal", model, "*.go"))
+		if len(files) == 0 && model != "probe" {
+			t.Errorf("the model %s is no package in internal", model)
+		}
+		for _, file := range files {
+			name := filepath.Base(file)
+			optional := name == "source.go" || name == "doc.go" || strings.HasSuffix(name, "_test.go")
+			if _, err := fs.Stat(source, name); err != nil && !optional {
+				t.Errorf("%s.Source lacks %s", model, name)
+			}
+		}
 	}
 }

@@ -1,6 +1,7 @@
 package simtime
 
 import (
+	"context"
 	"go/ast"
 	gobuild "go/build"
 	"go/parser"
@@ -21,25 +22,39 @@ type declaration struct {
 	tokens   []string // without the name, the comments and the layout
 }
 
-// ChangedFunctions lists the functions of the broker whose code differs from the base's, or that use a constant or a
-// variable whose value differs. A function that was only renamed or moved is not listed. The result is not nil.
-func ChangedFunctions(base, head *Built) ([]string, error) {
-	before, err := base.declarations()
-	if err != nil {
-		return nil, err
-	}
-	after, err := head.declarations()
-	return changedFunctions(before, after), err
+// Changes describes what a commit has changed in the broker.
+type Changes struct {
+	// Changed lists the functions whose code differs from the base's, or that use a constant or a variable whose value
+	// differs. A function that was only renamed or moved is not listed. The list is nil if the changes are not known.
+	Changed []string
+	Blocks  []ChangedBlock
 }
 
-func changedFunctions(before, after map[string]declaration) []string {
+// FindChanges compares the sources of two commits.
+func FindChanges(ctx context.Context, base, head *Built) (c Changes, _ error) {
+	var declarations [2]map[string]declaration
+	var blocks [2][]sourceBlock
+	for i, commit := range []*Built{base, head} {
+		var err error
+		if declarations[i], err = commit.declarations(); err != nil {
+			return c, err
+		}
+		if blocks[i], err = commit.blocks(ctx, declarations[i]); err != nil {
+			return c, err
+		}
+	}
+	functions, values := changedDeclarations(declarations[0], declarations[1])
+	return Changes{functions, changedBlocks(blocks[0], blocks[1], values)}, nil
+}
+
+// changedDeclarations returns the changed functions, and the changed constants and variables.
+func changedDeclarations(before, after map[string]declaration) (functions, values []string) {
 	removed, changed := map[string]bool{}, map[string]bool{}
 	for name, d := range before {
 		if _, ok := after[name]; !ok && d.function {
 			removed[strings.Join(d.tokens, " ")] = true
 		}
 	}
-	var values []string // changed constants and variables whose users are not marked yet
 	mark := func(name string) {
 		if !changed[name] && !after[name].function {
 			values = append(values, name)
@@ -53,15 +68,15 @@ func changedFunctions(before, after map[string]declaration) []string {
 			mark(name)
 		}
 	}
-	for ; len(values) > 0; values = values[1:] {
+	for i := 0; i < len(values); i++ {
 		for name, d := range after {
-			if d.uses(name, values[0]) {
+			if d.uses(name, values[i]) {
 				mark(name)
 			}
 		}
 	}
 	maps.DeleteFunc(changed, func(name string, _ bool) bool { return !after[name].function })
-	return append([]string{}, slices.Sorted(maps.Keys(changed))...)
+	return append([]string{}, slices.Sorted(maps.Keys(changed))...), values
 }
 
 // uses reports whether the declaration with the given name mentions a constant or a variable.
@@ -90,7 +105,7 @@ func (b *Built) declarations() (map[string]declaration, error) {
 		case err != nil || name == ".":
 			return err
 		case e.IsDir() && (!slices.Contains([]string{"engine", "wal", "internal"}, top) ||
-			strings.HasSuffix(file, "test") || file == "testdata" || file == "simulation"):
+			strings.HasSuffix(file, "test") || file == "testdata" || file == "simulation" || file == "simdisk"):
 			return fs.SkipDir
 		case e.IsDir() || path.Ext(file) != ".go" || strings.HasSuffix(file, "_test.go") || dir == "." ||
 			top == "internal" && !slices.Contains(b.packages, "dyno/"+dir):

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"runtime"
 	"slices"
 	"strings"
@@ -24,6 +23,9 @@ const Work = "simulated/" + wire.Version
 
 // Caveat accompanies the figures of the check.
 var Caveat = "these figures come from a model without CPU time, and are not dyno's speed: " + wire.Model
+
+// withoutRoles accompanies a comparison in which a commit lacks wire.Outcome.HasRoles.
+const withoutRoles = "new waits and the I/O of each class were not judged, because a commit is too old to report them"
 
 // ErrMetric means that no workload has the requested metric.
 var ErrMetric = errors.New("unknown metric")
@@ -48,21 +50,21 @@ func CheckMetric(name string) error {
 // Check compares the probes of two commits.
 type Check struct {
 	Base, Head Probe
-	Metric     string   // if set, only this metric or the metrics of this workload are judged
-	Changed    []string // the result of ChangedFunctions, or nil if the changes are not known
-	Waivers    []gate.Waiver
-	Caveat     string // if set, it is added to any verdict but a FAIL
+	Metric     string // if set, only this metric or the metrics of this workload are judged
+	Changes
+	Waivers []gate.Waiver
+	Caveat  string // if set, it is added to any verdict but a FAIL
 	// ForHistory runs only the scenarios, and runs all of them even after failures.
 	ForHistory bool
 	Progress   io.Writer
+	// HeadLine is the head's Built.Line. Without it, a verdict names a lock only by its line.
+	HeadLine func(file string, number int) string
+
+	knownWaits map[wire.Dependency]bool // of the base, in the first seed of any workload
 }
 
-const (
-	// probesMax limits the probes that run at a time, because each needs up to a gigabyte of memory.
-	probesMax = 6
-	// unmeasuredMax limits the functions that a note lists.
-	unmeasuredMax = 40
-)
+// probesMax limits the probes that run at a time, because each needs up to a gigabyte of memory.
+const probesMax = 6
 
 // Run returns a report without the names of the commits. Errors: ErrMetric, and the errors of a Probe.
 func (c Check) Run(ctx context.Context) (*gate.Report, error) {
@@ -72,16 +74,13 @@ func (c Check) Run(ctx context.Context) (*gate.Report, error) {
 	if err != nil {
 		return nil, err
 	}
-	r, reached := &gate.Report{Schema: gate.ReportSchema, Lane: Lane}, map[string]bool{}
+	r := &gate.Report{Schema: gate.ReportSchema, Lane: Lane}
 	rows, done := make([][]gate.Row, len(list)), 0
 	err = inOrder(ctx, len(list), cap(slots), func(ctx context.Context, i int) (err error) {
 		rows[i], err = list[i].decide(ctx)
 		return err
 	}, func(i int) bool {
 		done, r.Rows = done+1, append(r.Rows, rows[i]...)
-		if !slices.Contains(wire.RealTime, list[i].name) { // these workloads count no statements and time nothing
-			maps.Copy(reached, list[i].reached)
-		}
 		verdict, _ := conclude(rows[i])
 		fmt.Fprintf(c.Progress, "workload %d of %d: %s: %s after %d seeds\n", done, len(list), list[i].name, verdict,
 			list[i].seeds)
@@ -97,8 +96,12 @@ func (c Check) Run(ctx context.Context) (*gate.Report, error) {
 	}
 	if r.Verdict, r.Text = conclude(r.Rows); done < len(list) {
 		r.Notes = append(r.Notes, fmt.Sprintf("%d workloads were skipped after the failure", len(list)-done))
-	} else if len(c.Changed) > 0 {
-		c.noteUnmeasured(r, reached)
+	} else if len(c.Blocks) > 0 {
+		c.noteUnmeasured(r, list)
+	}
+	if !c.ForHistory && !slices.ContainsFunc(list, func(w *workload) bool { return w.hasRoles }) &&
+		!slices.Contains(wire.RealTime, workloadOf(c.Metric)) && r.Verdict != gate.Fail {
+		r.Text += "; " + withoutRoles
 	}
 	if c.Caveat != "" && r.Verdict != gate.Fail {
 		r.Text += "; " + c.Caveat
@@ -151,7 +154,8 @@ func inOrder(ctx context.Context, n, width int, work func(context.Context, int) 
 func (c *Check) plan(ctx context.Context, width int) (list []*workload, _ error) {
 	for _, name := range wire.Workloads() {
 		if c.Metric == "" && (!c.ForHistory || slices.Contains(wire.Scenarios, name)) || name == workloadOf(c.Metric) {
-			list = append(list, &workload{Check: c, name: name, reached: map[string]bool{}})
+			list = append(list, &workload{Check: c, name: name, reached: map[string]bool{},
+				taken: map[ChangedBlock]bool{}})
 		}
 	}
 	if len(list) < 2 || len(c.Changed) == 0 {
@@ -159,12 +163,16 @@ func (c *Check) plan(ctx context.Context, width int) (list []*workload, _ error)
 	}
 	fmt.Fprintf(c.Progress, "finding the workloads that run the %d changed functions\n", len(c.Changed))
 	reach := map[string]int{}
+	c.knownWaits = map[wire.Dependency]bool{}
 	err := inOrder(ctx, len(list), width, func(ctx context.Context, i int) error {
 		o, err := c.Base(ctx, wire.Job{Scenario: list[i].name, Seed: 1})
 		list[i].first = &o
 		return err
 	}, func(i int) bool {
 		reach[list[i].name] = len(c.changedAmong(list[i].first.Called))
+		for _, wait := range list[i].first.Waits {
+			c.knownWaits[wait.Dependency] = true
+		}
 		return true
 	})
 	slices.SortStableFunc(list, func(a, b *workload) int { return cmp.Compare(reach[b.name], reach[a.name]) })
@@ -177,19 +185,6 @@ func (c *Check) changedAmong(called []string) []string {
 		_, found := slices.BinarySearch(called, name)
 		return !found
 	})
-}
-
-// noteUnmeasured says which of the changed functions the verdict does not cover.
-func (c *Check) noteUnmeasured(r *gate.Report, reached map[string]bool) {
-	share := fmt.Sprintf("the workloads ran %d of %d changed functions of the broker (%d %%)", len(reached),
-		len(c.Changed), 100*len(reached)/len(c.Changed))
-	missed := slices.DeleteFunc(slices.Clone(c.Changed), func(name string) bool { return reached[name] })
-	if r.Verdict != gate.Fail {
-		r.Text += "; " + share
-	}
-	if len(missed) > 0 {
-		r.Notes = append(r.Notes, share+"; not measured: "+listOf(missed, unmeasuredMax))
-	}
 }
 
 func is(v gate.Verdict) func(gate.Row) bool {
@@ -245,15 +240,22 @@ func Worst(rows []gate.Row) (worst *gate.Row) {
 // ranks orders the statistics by how much they tell about what clients see and about the cause. Only frequent
 // operations have percentiles and a rate, a maximum is a single request, and the counts of a node name no function.
 var ranks = map[string]int{wire.P50: 5, wire.P99: 5, wire.Rate: 5, wire.Mean: 4, wire.Min: 4, wire.Heap: 3,
-	wire.Objects: 3, wire.Goroutines: 3, wire.Statements: 3, wire.Allocations: 2, wire.AllocatedBytes: 2, wire.Max: 1}
+	wire.Objects: 3, wire.Goroutines: 3, wire.Statements: 3, wire.Allocations: 2, wire.AllocatedBytes: 2, wire.Max: 1,
+	wire.LargestFree: 2, wire.LargestTransfer: 2, wire.DiskOperations: 2, wire.DiskBytes: 2, wire.ReadBytes: 2}
 
 func rank(row *gate.Row) int {
+	if strings.HasSuffix(row.Name, newWaits) { // it names the cause exactly
+		return 6
+	}
 	return ranks[strings.TrimSuffix(row.Name[strings.LastIndexByte(row.Name, '.')+1:], wire.Growth)]
 }
 
 // Describe states the change of a row, and its cause if that is known.
 func Describe(row *gate.Row) string {
 	text := row.Name
+	if strings.HasSuffix(row.Name, newWaits) && row.Verdict == gate.Fail {
+		return text + ": " + row.Note
+	}
 	if row.Unit == "ms" || row.Unit == RateUnit {
 		text += fmt.Sprintf(" %.2f %s to %.2f %[2]s in simulated time", *row.Base, row.Unit, *row.Head)
 	} else if row.Base != nil {

@@ -39,6 +39,11 @@ var faults = []struct{ dir, function, code string }{
 		if c := socketOf(nc); c != nil && os2.Args[1] == "nagle" { defer c.SetNoDelay(false) }`},
 	{"engine/partition", "(p *Partition) Apply", `_ = time2.Second
 		if os2.Args[1] == "producers" { for range p.producers.slots { _ = p } }`},
+	{"engine/partition", "(p *Partition) Moved", `if os2.Args[1] == "held" {
+		p.applying.Lock(); time2.Sleep(time2.Nanosecond); p.applying.Unlock() }`},
+	{"engine/multiraft", "(w *worker) drain", `if os2.Args[1] == "nap" { time2.Sleep(time2.Nanosecond) }`},
+	{"wal/vfs", "shrinkUnused", `_ = time2.Second
+		if os2.Args[1] == "discard" { return }`},
 	{"wal", "readSpan", `_ = time2.Second
 		if os2.Args[1] == "uncached" { defer vfs.Advise(f, vfs.DontNeed, extents[0].Pos, totalBytes(extents)) }`},
 	{"engine", "Open", `_ = time2.Second
@@ -84,7 +89,7 @@ func buildFaulty(t *testing.T) (*Built, func(fault string, env ...string) Probe)
 	for _, f := range faults {
 		inject(t, filepath.Join(tree.Dir(), f.dir), f.function, f.code)
 	}
-	b, err := Build(t.Context(), Source, tree, Variant{})
+	b, err := Build(t.Context(), OwnSource, tree, Variant{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -115,6 +120,9 @@ func TestLongSimulatedLatency(t *testing.T) {
 		{"nagle", "sockets", gate.Fail, "connections of peers, which have Nagle's algorithm"},
 		{"uncached", "files", gate.Fail, "files.read-again.disk-bytes"},
 		{"producers", "more-producers", gate.Fail, "more in partition.Partition.Apply"},
+		{"held", "past-budget", gate.Fail, "and partition.Partition.Moved takes"},
+		{"nap", "bulk", gate.Fail, "newly wait for a timer or another goroutine in multiraft.worker.drain"},
+		{"discard", "wide-past-budget.class-reclaim.largest-free", gate.Fail, "more in wal.Log.removeSegment"},
 		{"harmless", "", gate.Pass, ""},
 	} {
 		t.Run(c.fault, func(t *testing.T) {

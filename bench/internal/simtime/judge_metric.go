@@ -68,6 +68,9 @@ func (m *metric) gain(before, after []map[string]float64, factor, unlisted float
 
 func (m *metric) name() string { return m.workload + "." + m.Operation + "." + m.Statistic }
 
+// occurs reports whether any seed has a value above 0.
+func (m *metric) occurs() bool { return slices.Max(m.base) > 0 || slices.Max(m.head) > 0 }
+
 func (m *metric) identical() bool { return slices.Equal(m.base, m.head) }
 
 func (m *metric) isTime() bool { return m.unit() == "ms" || m.unit() == RateUnit }
@@ -78,9 +81,11 @@ func (m *metric) unit() string {
 		return RateUnit
 	case slices.Contains([]string{wire.Mean, wire.Min, wire.P50, wire.P99, wire.Max}, statistic):
 		return "ms"
-	case statistic == wire.Heap, statistic == wire.DiskSpace:
+	case statistic == wire.Heap, statistic == wire.DiskSpace, statistic == wire.LargestTransfer,
+		statistic == wire.LargestFree:
 		return "bytes"
-	case slices.Contains(wire.Held, statistic), statistic == wire.SlowOptions, statistic == wire.Elections:
+	case slices.Contains(wire.Held, statistic), statistic == wire.SlowOptions, statistic == wire.Elections,
+		m.NeedsRoles:
 		return "in total"
 	}
 	return "per operation"

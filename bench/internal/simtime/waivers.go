@@ -56,7 +56,7 @@ func waive(row *gate.Row, m *metric, waivers []gate.Waiver, grown map[string]flo
 	for _, w := range waivers {
 		amount := w.Share**row.Base + w.Value
 		if function, ok := strings.CutPrefix(w.Metric, functionPrefix); ok {
-			amount = min(amount, grown[function])
+			amount = min(amount, growthIn(grown, function))
 		} else if matches, _ := path.Match(w.Metric, row.Name); !matches { // a bad pattern matches nothing
 			continue
 		}

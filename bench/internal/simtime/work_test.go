@@ -47,9 +47,7 @@ func TestCountsOfWork(t *testing.T) {
 		"changed first": {dearer, []string{"a.g", "a.h"}, nil, gate.Fail, "lone.produce.statements 1000 to 1601 per " +
 			"operation: 100 more in the changed a.g; 500 more in a.f; changed functions that ran: a.h"},
 		"renamed and split": {map[string]float64{"b.f": 500, "b.g": 300, "b.h": 210}, []string{"b.g", "b.h"}, nil,
-			gate.Pass, "ran 2 of 2 changed functions"},
-		"unused feature": {map[string]float64{"a.f": 500, "a.g": 500}, []string{"a.f", "c.new"}, nil, gate.Pass,
-			"ran 1 of 2 changed functions of the broker (50 %); not measured: c.new"},
+			gate.Pass, ""},
 		"waived metric":      {dearer, nil, waiver("*.produce.statements", 0.6), gate.Pass, "a checksum"},
 		"too small a waiver": {dearer, nil, waiver("*.produce.statements", 0.5), gate.Fail, ""},
 		"another metric":     {dearer, nil, waiver("*.fetch.statements", 9), gate.Fail, ""},
@@ -61,7 +59,8 @@ func TestCountsOfWork(t *testing.T) {
 		"waived functions": {dearer, nil, append(waiver("func a.f", 0.5), waiver("func a.g", 0.1)...), gate.Pass,
 			"a checksum"},
 	} {
-		r := runCheck(t, Check{Base: base, Head: counting(1, 0, c.head), Changed: c.changed, Waivers: c.waivers})
+		r := runCheck(t, Check{Base: base, Head: counting(1, 0, c.head), Changes: Changes{Changed: c.changed},
+			Waivers: c.waivers})
 		if text := string(r.Table(false)); r.Verdict != c.want || !strings.Contains(text, c.text) {
 			t.Errorf("%s: want %s with %q, got:\n%s", name, c.want, c.text, text)
 		}
@@ -89,7 +88,7 @@ func TestConcentratedWork(t *testing.T) {
 		"spread":          {map[string]float64{"a.f": 60, "a.g": 1140}, "a.g", gate.Pass},
 		"split":           {map[string]float64{"a.f": 50, "a.g": 450, "a.h": 500, "b.f": 200}, "a.h", gate.Pass},
 	} {
-		r := runCheck(t, Check{Base: base, Head: irregular(c.head), Changed: []string{c.changed}})
+		r := runCheck(t, Check{Base: base, Head: irregular(c.head), Changes: Changes{Changed: []string{c.changed}}})
 		if r.Verdict != c.want {
 			t.Errorf("%s: want %s, got:\n%s", name, c.want, r.Table(false))
 		}
@@ -121,23 +120,11 @@ func TestWorkloadsThatReachTheChangeRunFirst(t *testing.T) {
 		return counting(1, 0, map[string]float64{"a.f": 1})(ctx, job)
 	}
 	var progress strings.Builder
-	_, err := Check{Base: probe, Head: probe, Changed: []string{"access.check"}, Progress: &progress}.Run(t.Context())
+	_, err := Check{Base: probe, Head: probe, Changes: Changes{Changed: []string{"access.check"}},
+		Progress: &progress}.Run(t.Context())
 	if lines := strings.Split(progress.String(), "\n"); err != nil || !strings.Contains(lines[1], "more-acls") ||
 		!strings.HasSuffix(lines[2], "lone: PASS after 1 seeds") {
 		t.Errorf("got %v after:\n%s", err, &progress)
-	}
-}
-
-func TestOnlyJudgedWorkCountsAsMeasured(t *testing.T) {
-	probe := func(ctx context.Context, job wire.Job) (wire.Outcome, error) {
-		if job.Scenario == "files" {
-			return counting(1, 0, map[string]float64{"vfs.sync": 1})(ctx, job)
-		}
-		return counting(1, 0, map[string]float64{"a.f": 1})(ctx, job)
-	}
-	r := runCheck(t, Check{Base: probe, Head: probe, Changed: []string{"a.f", "vfs.sync"}})
-	if text := string(r.Table(false)); !strings.Contains(text, "not measured: vfs.sync") {
-		t.Errorf("got:\n%s", text)
 	}
 }
 
@@ -161,8 +148,8 @@ func TestChangedFunctions(t *testing.T) {
 		"added":               {"func f(", "func (l list[E]) added() {}\nfunc f(", []string{"a.added"}},
 		"constant":            {"= 1, 2", "= 3, 2", []string{"a.T.run", "b.user"}},
 	} {
-		if got := changedFunctions(parse(a, b), parse(strings.Replace(a, c.old, c.new, 1), b)); got == nil ||
-			!slices.Equal(got, c.want) {
+		got, _ := changedDeclarations(parse(a, b), parse(strings.Replace(a, c.old, c.new, 1), b))
+		if got == nil || !slices.Equal(got, c.want) {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}

@@ -3,8 +3,6 @@ package simtime
 import (
 	"cmp"
 	"context"
-	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -20,9 +18,13 @@ type workload struct {
 	first       *wire.Outcome // the base's outcome for seed 1, if it is known
 	seeds       int
 	metrics     []*metric
-	reached     map[string]bool // the changed functions that have run
-	headFailure string          // a failure for which the head is to blame
-	leftOut     string          // why the commits cannot be compared in some seed
+	reached     map[string]bool       // the changed functions that have run
+	taken       map[ChangedBlock]bool // the changed blocks that have run
+	headFailure string                // a failure for which the head is to blame
+	leftOut     string                // why the commits cannot be compared in some seed
+
+	hasRoles             bool // both commits have wire.Outcome.HasRoles
+	baseWaits, headWaits dependencies
 }
 
 // decide runs the workload with more and more seeds, until a metric fails or all metrics pass.
@@ -36,7 +38,7 @@ func (w *workload) decide(ctx context.Context) (rows []gate.Row, _ error) {
 		case w.leftOut != "" && rows != nil: // the undecided metrics of the earlier seeds must not pass
 			return rows, nil
 		case w.leftOut != "":
-			clear(w.reached)
+			clear(w.taken)
 			return []gate.Row{{Name: w.name, Verdict: gate.Unmeasurable,
 				Note: "the workload was left out, because " + w.leftOut}}, nil
 		}
@@ -49,7 +51,7 @@ func (w *workload) decide(ctx context.Context) (rows []gate.Row, _ error) {
 		var judged []*metric
 		rows = nil
 		for _, m := range w.metrics {
-			if w.Metric == "" || w.Metric == w.name || w.Metric == m.name() {
+			if w.isSelected(m.name()) && (!m.NeedsRoles || w.hasRoles && m.occurs()) {
 				row := m.judge(inStep)
 				if row.Verdict == gate.Fail || row.Verdict == gate.Inconclusive {
 					waive(&row, m, w.Waivers, nil)
@@ -58,15 +60,22 @@ func (w *workload) decide(ctx context.Context) (rows []gate.Row, _ error) {
 			}
 		}
 		if Worst(rows) != nil {
-			if err := w.explain(ctx, judged, rows); err != nil || Worst(rows) != nil {
-				return rows, err
+			if err := w.explain(ctx, judged, rows); err != nil {
+				return nil, err
 			}
 		}
-		if !slices.ContainsFunc(rows, is(gate.Inconclusive)) {
+		if w.hasRoles && !w.ForHistory && w.isSelected(w.name+"."+newWaits) {
+			rows = append(rows, w.judgeWaits())
+		}
+		if Worst(rows) != nil || !slices.ContainsFunc(rows, is(gate.Inconclusive)) {
 			break
 		}
 	}
 	return rows, nil
+}
+
+func (w *workload) isSelected(metric string) bool {
+	return w.Metric == "" || w.Metric == w.name || w.Metric == metric
 }
 
 // noteFailure decides who is to blame if a commit has not finished. With the real kernel, an error or a timeout may be
@@ -123,8 +132,16 @@ func (w *workload) addSeeds(ctx context.Context, seeds int) error {
 		if w.noteFailure(p); w.headFailure+w.leftOut != "" {
 			continue
 		}
+		w.hasRoles = p.base.HasRoles && p.head.HasRoles
+		w.baseWaits.add(p.base)
+		w.headWaits.add(p.head)
 		for _, name := range w.changedAmong(p.head.Called) {
 			w.reached[name] = true
+		}
+		for _, b := range w.Blocks {
+			if b.Deleted && p.base.Took(b.Number) || !b.Deleted && p.head.Took(b.Number) {
+				w.taken[b] = true
+			}
 		}
 		for i, f := range p.base.Figures { // both probes have the same source, and so the same list of figures
 			if i == len(w.metrics) {
@@ -150,11 +167,8 @@ func (w *workload) explain(ctx context.Context, judged []*metric, rows []gate.Ro
 		return err
 	}
 	grown := func(m *metric) map[string]float64 {
-		i, growth := slices.Index(w.metrics, m), map[string]float64{}
-		for name, amount := range p.head.Figures[i].Parts {
-			growth[name] = amount - p.base.Figures[i].Parts[name]
-		}
-		return growth
+		i := slices.Index(w.metrics, m)
+		return w.growthOf(p.base.Figures[i], p.head.Figures[i])
 	}
 	for i := range rows {
 		if rows[i].Verdict == gate.Fail || rows[i].Verdict == gate.Inconclusive {
@@ -165,60 +179,4 @@ func (w *workload) explain(ctx context.Context, judged []*metric, rows []gate.Ro
 		row.Note = w.causes(metricOf(row), grown(metricOf(row)))
 	}
 	return nil
-}
-
-// causesMax is how many waits or functions a note names.
-const causesMax = 3
-
-// causes names what has grown most. It omits what has grown less than a quarter as much as the first, but a changed
-// function comes first unless it has hardly grown. A constant or a condition can cause work and waits elsewhere, so the
-// note ends with the other changed functions that have run.
-func (w *workload) causes(m *metric, growth map[string]float64) string {
-	names := slices.Sorted(maps.Keys(growth))
-	slices.SortStableFunc(names, func(a, b string) int { return cmp.Compare(growth[b], growth[a]) })
-	var changed, others []string
-	for _, name := range names {
-		if most := max(0, growth[names[0]]); w.reached[name] && growth[name] > most/50 {
-			changed = append(changed, name)
-		} else if growth[name] > most/4 {
-			others = append(others, name)
-		}
-	}
-	named, unnamed := slices.Concat(changed, others), maps.Clone(w.reached)
-	if len(changed) >= causesMax && len(others) > 0 && others[0] == names[0] { // the largest cause must have a place
-		named[causesMax-1] = names[0]
-	}
-	var parts []string
-	for _, name := range named[:min(causesMax, len(named))] {
-		switch delete(unnamed, name); {
-		case m.isTime():
-			parts = append(parts, fmt.Sprintf("%.2f ms more for %s", growth[name], name))
-		case w.reached[name]:
-			parts = append(parts, fmt.Sprintf("%s more in the changed %s", formatAmount(growth[name]), name))
-		default:
-			parts = append(parts, fmt.Sprintf("%s more in %s", formatAmount(growth[name]), name))
-		}
-	}
-	if len(unnamed) > 0 {
-		parts = append(parts, "changed functions that ran: "+listOf(slices.Sorted(maps.Keys(unnamed)), 2*causesMax))
-	}
-	if mix := wire.FindMix(w.name); mix != nil {
-		parts = append(parts, "the workload has "+mix.String())
-	}
-	return strings.Join(parts, "; ")
-}
-
-func formatAmount(x float64) string {
-	if x < 100 {
-		return fmt.Sprintf("%.2f", x)
-	}
-	return fmt.Sprintf("%.0f", x)
-}
-
-// listOf joins at most limit names.
-func listOf(names []string, limit int) string {
-	if len(names) > limit {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:limit], ", "), len(names)-limit)
-	}
-	return strings.Join(names, ", ")
 }

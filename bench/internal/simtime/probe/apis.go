@@ -313,7 +313,7 @@ func (c *caller) clusterCalls() []call {
 
 // httpClient returns a client for the admin ports.
 func (r *run) httpClient() *http.Client {
-	h := &host{net: r.net, rng: r.newRand()}
+	h := r.newClientHost()
 	return &http.Client{Transport: &http.Transport{DialContext: r.dialer(h, r.mix.Has(wire.TLS, wire.ACLs))}}
 }
 

@@ -42,7 +42,7 @@ func (b bucket) List(_ context.Context, prefix string) (map[string]int64, error)
 func (l *mixedLoad) backUp() {
 	ctx, place, c := context.Background(), bucket{}, l.newCaller(l.topic)
 	client := []kgo.Opt{kgo.SeedBrokers(address(2, 9092)),
-		kgo.Dialer(l.dialer(&host{net: l.net, rng: l.newRand()}, false))}
+		kgo.Dialer(l.dialer(l.newClientHost(), false))}
 	c.commitOffset(mixedName).must()
 	for _, name := range []string{"first-backup", "next-backup"} {
 		l.fill(l.admin, pastWAL)

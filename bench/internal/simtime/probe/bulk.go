@@ -72,53 +72,6 @@ func (r *run) timeTransfer(name string, event func()) {
 	s.slack, s.samples = 50*ms, []sample{{at(1), at(9), *r.tracer.last}}
 }
 
-// spreadPastBudget writes small batches to many partitions until most have left the WAL. Several consumers then read
-// them at once, a monitor polls their ends, all partitions move, and the topic is compacted.
-func (l *mixedLoad) spreadPastBudget() {
-	const rounds, keys = 40, 5
-	l.topic = l.createTopic("wide", spread(24))
-	cl, c := l.newClient(), l.newCaller(l.topic)
-	must(l.reassign(1, 2))
-	l.transfer("stream", rounds, func() (err error) {
-		for round := 0; round < rounds && err == nil; round++ {
-			var records []*kgo.Record
-			for p := range l.topic.leaders {
-				records = append(records, l.topic.record(p+round%keys*len(l.topic.leaders), 3<<10))
-			}
-			err = produce(cl, records...)()
-		}
-		return err
-	})
-	l.idle("settle", 6*time.Second)
-	l.transfer("fan-out", rounds, func() error {
-		for range 3 {
-			reader := l.newClient(kgo.ConsumeTopics(l.topic.name), kgo.FetchMaxPartitionBytes(16<<10))
-			l.loads.Go(func() {
-				must(receive(reader, l.produced[l.topic.name]))
-				reader.Close()
-			})
-		}
-		l.loads.Wait()
-		return nil
-	})
-	l.awaitEachPartition()
-	l.count("poll-ends", wire.Steady, func() int {
-		const polls = 4
-		s := l.newCoarseSeries("poll-ends", wire.Single, wire.Min)
-		for range polls {
-			s.measure(func() error { return reply(c.adm.ListEndOffsets(c.ctx, l.topic.name)).failure() })
-			time.Sleep(500 * ms)
-		}
-		return polls
-	})
-	l.stageWithSlack("move", 5*time.Second, time.Second, func() error { return l.reassign(1, 2, 3) })
-	l.stageWithSlack("compact", 12*time.Second, 3*time.Second, func() error {
-		before := l.nodes[0].usedSpace()
-		reply(c.adm.AlterTopicConfigs(c.ctx, compacted, l.topic.name)).must()
-		return l.nodes[0].awaitSpace(before * 3 / 4)
-	})
-}
-
 // stallPeers streams records on a small memory budget, while consumers and then a follower accept no more bytes. What
 // the nodes hold at the end shows whether the queues to these peers are bounded.
 func (l *mixedLoad) stallPeers() {
@@ -132,31 +85,18 @@ func (l *mixedLoad) stallPeers() {
 	l.stream("stream-beside-consumers", cl, t, 10, 100<<10)
 	l.timed("consume-beside-consumers", 500*ms, func() error { return receive(live, 10) })
 	live.Close()
-	l.nodes[2].disk.syncTime = time.Minute
+	l.nodes[2].setSyncTime(time.Minute)
 	l.stream("stream-beside-follower", cl, t, 200, 100<<10)
 	time.Sleep(2 * time.Second)
-}
-
-// awaitEachPartition measures how long a consumer with small responses needs for a record of every partition.
-func (l *mixedLoad) awaitEachPartition() {
-	cl := l.newClient(kgo.ConsumeTopics(l.topic.name), kgo.FetchMaxBytes(16<<10))
-	defer cl.Close()
-	seen := make([]bool, len(l.topic.leaders))
-	l.timed("first-of-each-partition", 20*ms, func() (err error) {
-		for slices.Contains(seen, false) && err == nil {
-			fetches := cl.PollFetches(context.Background())
-			fetches.EachRecord(func(rec *kgo.Record) { seen[rec.Partition] = true })
-			err = fetches.Err()
-		}
-		return err
-	})
 }
 
 // fillLongPipes streams over fast links to fast disks with slow syncs. The throughput then depends on each limit for
 // the bytes and the requests in flight.
 func (l *mixedLoad) fillLongPipes() {
 	for _, n := range l.nodes {
-		n.host.rate, n.disk.rate, n.disk.syncTime = 10*wire.LinkRate, 4*wire.DiskRate, 15*ms
+		l.setLink(n.host.ID(), 10*wire.LinkRate)
+		n.setDiskRate(4 * wire.DiskRate)
+		n.setSyncTime(15 * ms)
 	}
 	acks := func(a kgo.Acks) []kgo.Opt { return append(slices.Clone(pipelining), kgo.RequiredAcks(a)) }
 	for _, v := range []struct {

@@ -77,7 +77,7 @@ func (r *run) playDisturbance(row disturbance) {
 	row.play(d)
 	r.stop()
 	elections := map[string]float64{"the light partitions": float64(d.leaderEpochs() - epochs)}
-	r.report("end", wire.Steady, 1, quantity{wire.Elections, func() map[string]float64 { return elections }})
+	r.report("end", wire.Steady, 1, known(wire.Elections, elections))
 }
 
 // lightCalls returns one call for each coordinator, for a leader, and for the controller.

@@ -47,7 +47,7 @@ type callWork struct {
 
 func (r *run) sentBytes() (sum int) {
 	for _, n := range r.nodes {
-		sum += n.host.sent.bytes
+		sum += n.sent.bytes
 	}
 	return sum
 }

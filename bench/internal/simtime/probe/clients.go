@@ -21,7 +21,7 @@ func (r *run) newClient(opts ...kgo.Opt) *kgo.Client {
 }
 
 func (r *run) clientOptions(opts ...kgo.Opt) []kgo.Opt {
-	h := &host{net: r.net, rng: r.newRand()}
+	h := r.newClientHost()
 	return slices.Concat([]kgo.Opt{
 		kgo.SeedBrokers(address(2, 9092), address(3, 9092)), kgo.Dialer(r.dialer(h, r.mix.Has(wire.TLS, wire.ACLs))),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0), kgo.ProducerBatchMaxBytes(128 << 10),

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -22,6 +21,8 @@ import (
 	"dyno/bench/internal/simtime/probe/work"
 	"dyno/engine"
 	"dyno/engine/ids"
+	"dyno/internal/memnet"
+	"dyno/internal/simdisk"
 	"dyno/wal/vfs"
 )
 
@@ -30,10 +31,14 @@ type run struct {
 	seed, streams uint64
 	tracer        *tracer
 	meter         *work.Meter
+	diskCalls     *work.DiskCalls
+	waits         *work.Waits
 	mix           wire.Mix              // the features that the nodes and the clients use
 	setUp         func(n *node, id int) // changes a new node; may be nil
 	certificate   *tls.Config
-	net           network
+	net           *memnet.Switch
+	clientHosts   int
+	distance      time.Duration // see separateSites
 	nodes         []*node
 	diskRate      float64 // replaces wire.DiskRate if it is set
 	admin         *kgo.Client
@@ -48,7 +53,7 @@ type run struct {
 	produced, consumed map[string]int // records by topic; consumed has only the topics that have consumers
 }
 
-// newRand returns the next stream of random numbers. Each client and each machine has its own stream, so that two
+// newRand returns the next stream of random numbers. Each client and each disk has its own stream, so that two
 // commits get the same load.
 func (r *run) newRand() *rand.Rand {
 	r.streams++
@@ -58,8 +63,9 @@ func (r *run) newRand() *rand.Rand {
 type node struct {
 	cfg     engine.Config
 	mem     *vfs.Mem
-	disk    *disk
+	disk    *simdisk.Disk
 	host    *host
+	sent    traffic
 	process *engine.Node
 }
 
@@ -94,7 +100,7 @@ func (r *run) startCluster(wal engine.WALConfig) {
 // newNode formats the next node. Its messages are formatted too, because they are a part of its work.
 func (r *run) newNode(wal engine.WALConfig, peers []engine.Peer) *node {
 	id, boot := len(r.nodes)+1, time.Now()
-	n := &node{mem: vfs.NewMem(r.seed), host: &host{}, disk: &disk{}, cfg: engine.Config{
+	n := &node{mem: vfs.NewMem(r.seed), cfg: engine.Config{
 		DataDir: "data", KafkaAddr: address(id, 9092), RaftAddr: address(id, 9192), AdminAddr: address(id, 9292),
 		Peers: peers, WAL: wal, Log: slog.New(slog.NewTextHandler(io.Discard, nil)),
 		BootTime: func() time.Duration { return time.Since(boot) },
@@ -110,10 +116,9 @@ func (r *run) newNode(wal engine.WALConfig, peers []engine.Peer) *node {
 }
 
 func (r *run) powerOn(n *node) {
-	n.host = &host{net: r.net, rng: r.newRand(), sent: n.host.sent, distance: n.host.distance, isNode: true}
-	n.disk = &disk{FS: n.mem, rng: r.newRand(), syncTime: wire.Sync, rate: cmp.Or(r.diskRate, wire.DiskRate),
-		done: n.disk.done, readBytes: n.disk.readBytes}
-	n.cfg.Network, n.cfg.FS = n.host, n.disk
+	n.host = r.newHost(slices.Index(r.nodes, n)+1, &n.sent)
+	n.disk = r.newDisk()
+	n.cfg.Network, n.cfg.FS = n.host, simdisk.Mount[vfs.FS, vfs.File](n.mem, n.disk)
 }
 
 // start returns when the node is ready.
@@ -133,7 +138,7 @@ func (n *node) stop() error {
 
 // kill ends a node's process, and loses its unsynced writes.
 func (r *run) kill(n *node) {
-	n.host.kill()
+	n.host.Kill()
 	n.mem = n.mem.PowerCut(r.seed)
 	dead := n.process
 	time.AfterFunc(0, func() { _ = dead.Close() }) // errors are expected: the disk and the network are gone

@@ -9,7 +9,7 @@ import (
 	"dyno/bench/internal/simtime/probe/work"
 )
 
-// traffic counts the operations of a disk or the writes to a network.
+// traffic counts the writes to a network.
 type traffic struct{ operations, bytes int }
 
 func (t *traffic) add(bytes int) { t.operations, t.bytes = t.operations+1, t.bytes+bytes }
@@ -18,6 +18,11 @@ func (t *traffic) add(bytes int) { t.operations, t.bytes = t.operations+1, t.byt
 type quantity struct {
 	statistic string
 	parts     func() map[string]float64
+	byStack   bool // the parts have the names of stacks, which change with any caller
+}
+
+func known(statistic string, parts map[string]float64) quantity {
+	return quantity{statistic: statistic, parts: func() map[string]float64 { return parts }}
 }
 
 // nodeStatistics lists what is counted for each node.
@@ -25,11 +30,8 @@ var nodeStatistics = []struct {
 	name string
 	read func(*node) int
 }{
-	{wire.Messages, func(n *node) int { return n.host.sent.operations }},
-	{wire.SentBytes, func(n *node) int { return n.host.sent.bytes }},
-	{wire.DiskOperations, func(n *node) int { return n.disk.done.operations }},
-	{wire.DiskBytes, func(n *node) int { return n.disk.done.bytes }},
-	{wire.ReadBytes, func(n *node) int { return n.disk.readBytes }},
+	{wire.Messages, func(n *node) int { return n.sent.operations }},
+	{wire.SentBytes, func(n *node) int { return n.sent.bytes }},
 }
 
 // workOf returns the work of all nodes during a part of a workload.
@@ -43,20 +45,21 @@ func (r *run) workOf(part func()) (list []quantity) {
 		}
 	}
 	read()
-	since := r.meter.Watch()
+	since, diskWork := r.meter.Watch(), r.diskCalls.Watch()
 	part()
 	read()
 	done := since()
-	list = []quantity{{wire.Statements, done.Statements.ByFunction}, {wire.Allocations, done.Objects.ByFunction},
-		{wire.AllocatedBytes, done.Bytes.ByFunction}}
+	list = []quantity{{statistic: wire.Statements, parts: done.Statements.ByFunction},
+		{statistic: wire.Allocations, parts: done.Objects.ByFunction},
+		{statistic: wire.AllocatedBytes, parts: done.Bytes.ByFunction}}
 	for i, s := range nodeStatistics {
 		list = append(list, byNode(s.name, counts[i]))
 	}
-	return list
+	return append(list, diskQuantities(diskWork())...)
 }
 
 func byNode(statistic string, counts [nodesMax]int) quantity {
-	return quantity{statistic, func() map[string]float64 {
+	return quantity{statistic: statistic, parts: func() map[string]float64 {
 		parts := map[string]float64{}
 		for id, n := range counts {
 			parts[fmt.Sprint("node ", id+1)] = float64(n)
@@ -69,14 +72,14 @@ func byNode(statistic string, counts [nodesMax]int) quantity {
 func (r *run) held(last bool) []quantity {
 	var files, space [nodesMax]int
 	for id, n := range r.nodes {
-		files[id], space[id] = n.disk.open, n.usedSpace()
+		files[id], space[id] = n.disk.OpenFiles(), n.usedSpace()
 	}
 	goroutines := work.Goroutines()
 	objects, bytes := r.meter.Live(last)
-	list := []quantity{byNode(wire.OpenFiles, files), byNode(wire.DiskSpace, space), {wire.Goroutines, goroutines},
-		{wire.Heap, bytes.ByFunction}}
+	list := []quantity{byNode(wire.OpenFiles, files), byNode(wire.DiskSpace, space),
+		{statistic: wire.Goroutines, parts: goroutines}, {statistic: wire.Heap, parts: bytes.ByFunction}}
 	if r.countsObjects {
-		list = append(list, quantity{wire.Objects, objects.ByFunction})
+		list = append(list, quantity{statistic: wire.Objects, parts: objects.ByFunction})
 	}
 	return list
 }
@@ -93,7 +96,7 @@ func (r *run) report(name string, regularity wire.Regularity, operations int, li
 		for _, q := range list {
 			t := wire.ThresholdOf(q.statistic, regularity, operations)
 			f := workFigure(name, q.statistic, q.parts(), float64(operations), t)
-			if regularity == wire.Irregular {
+			if regularity == wire.Irregular && !q.byStack {
 				f = withLargest(f)
 			}
 			figures = append(figures, f)
@@ -127,7 +130,7 @@ func total(parts map[string]float64) (sum float64) {
 
 // cheapest returns the statements of the call that has run the fewest. Timers add their work to the other calls.
 func cheapest(calls []work.Amounts) quantity {
-	return quantity{wire.Statements, slices.MinFunc(calls, work.Amounts.Compare).ByFunction}
+	return quantity{statistic: wire.Statements, parts: slices.MinFunc(calls, work.Amounts.Compare).ByFunction}
 }
 
 // reportGrowth reports how much more work the larger size of a workload needs. The work at the smaller size is part of
@@ -142,7 +145,12 @@ func (r *run) reportGrowth(name string, small, large quantity) {
 		if !slices.Contains(wire.Held, small.statistic) {
 			t.Slack += total(before)
 		}
-		return []wire.Figure{withLargest(workFigure(name, small.statistic+wire.Growth, growth, 1, t))}
+		f := workFigure(name, small.statistic+wire.Growth, growth, 1, t)
+		if small.byStack {
+			f.Value = max(0, total(large.parts())-total(before))
+			return []wire.Figure{f}
+		}
+		return []wire.Figure{withLargest(f)}
 	})
 }
 

@@ -1,175 +1,119 @@
 package main
 
 import (
-	"math/rand/v2"
+	"cmp"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
 	"dyno/bench/internal/simtime/probe/wire"
+	"dyno/bench/internal/simtime/probe/work"
+	"dyno/internal/simdisk"
 	"dyno/wal/vfs"
 )
 
-// server is a resource that serves one request at a time, in the order of arrival.
-type server struct{ free time.Time }
-
-// reserve queues a request, and returns when the request will be complete.
-func (s *server) reserve(d time.Duration) time.Time {
-	s.free = later(s.free, time.Now()).Add(d)
-	return s.free
+// newDisk returns an idle disk with an empty page cache.
+func (r *run) newDisk() *simdisk.Disk {
+	d := simdisk.New(simdisk.Limits{BytesPerSecond: cmp.Or(r.diskRate, wire.DiskRate), OpTime: wire.Access,
+		FlushTime: wire.Sync, DiscardBytesPerSecond: wire.DiscardRate, CacheBytes: wire.PageCache,
+		ReadAheadBytes: wire.ReadAhead})
+	d.Vary(wire.Jitter, r.newRand())
+	d.Observe(r.noteDiskCall)
+	return d
 }
 
-func later(a, b time.Time) time.Time {
-	if a.After(b) {
-		return a
+// changeDisk changes the limits of the node's disk until its next power cut.
+func (n *node) changeDisk(change func(*simdisk.Limits)) {
+	limits := n.disk.Limits()
+	change(&limits)
+	n.disk.SetLimits(limits)
+}
+
+func (n *node) setDiskRate(bytesPerSecond float64) {
+	n.changeDisk(func(l *simdisk.Limits) { l.BytesPerSecond = bytesPerSecond })
+}
+
+func (n *node) setSyncTime(d time.Duration) {
+	n.changeDisk(func(l *simdisk.Limits) { l.FlushTime = d })
+}
+
+// dropPageCaches makes the next reads of all nodes reach their disks.
+func (r *run) dropPageCaches() {
+	for _, n := range r.nodes {
+		n.changeDisk(func(l *simdisk.Limits) { l.CacheBytes = 0 })
+		n.changeDisk(func(l *simdisk.Limits) { l.CacheBytes = wire.PageCache })
 	}
-	return b
 }
 
-func jitter(rng *rand.Rand, d time.Duration) time.Duration {
-	return time.Duration(float64(d) * (1 + wire.Jitter*(2*rng.Float64()-1)))
-}
+var directions = [simdisk.Kinds]work.Direction{simdisk.Read: work.Read, simdisk.Free: work.Freed}
 
-func transferTime(bytes int, rate float64) time.Duration {
-	return time.Duration(float64(bytes) / rate * float64(time.Second))
-}
-
-// disk adds the time of the model to a file system. Reads and writes share its bandwidth. One flush runs at a time, and
-// all syncs that wait for it share the next flush. A buffered write takes its time in the next sync of its file. No
-// read is cached.
-type disk struct {
-	vfs.FS
-	rng                *rand.Rand
-	syncTime           time.Duration
-	rate               float64
-	transfers, flushes server
-	lastFlush          time.Time // when the newest flush begins
-	done               traffic   // reads, writes, syncs, and lookups of names
-	readBytes          int
-	open               int // files
-}
-
-func (d *disk) transfer(bytes int) time.Time {
-	d.done.add(bytes)
-	return d.transfers.reserve(transferTime(bytes, d.rate)).Add(jitter(d.rng, wire.Access))
-}
-
-// modelWaits uses the names of read, write and sync.
-func (d *disk) read(bytes int) {
-	d.readBytes += bytes
-	time.Sleep(time.Until(d.transfer(bytes)))
-}
-
-func (d *disk) write(bytes int) { time.Sleep(time.Until(d.transfer(bytes))) }
-
-func (d *disk) sync() {
-	d.done.add(0)
-	if now := time.Now(); !d.lastFlush.After(now) {
-		d.lastFlush = later(d.flushes.free, now)
-		d.flushes.reserve(jitter(d.rng, d.syncTime))
+func (r *run) noteDiskCall(c simdisk.Call) {
+	r.waits.Waited(c.Kind.String())
+	if c.Class == "" && r.waits.Role() == wire.Flusher {
+		c.Class = wire.Commit
 	}
-	time.Sleep(time.Until(d.flushes.reserve(1))) // each sync ends at its own instant, which the tracer needs
-}
-
-func (d *disk) Create(name string) (vfs.File, error) { return d.wrap(d.FS.Create(name)) }
-func (d *disk) Open(name string) (vfs.File, error)   { return d.wrap(d.FS.Open(name)) }
-
-// The following calls count as operations, but take no time.
-
-func (d *disk) Stat(name string) (int64, error) {
-	d.done.add(0)
-	return d.FS.Stat(name)
-}
-
-func (d *disk) List(dir string) ([]string, error) {
-	d.done.add(0)
-	return d.FS.List(dir)
-}
-
-func (d *disk) Free(dir string) (int64, error) {
-	d.done.add(0)
-	return d.FS.Free(dir)
-}
-
-func (d *disk) wrap(f vfs.File, err error) (vfs.File, error) {
-	d.done.add(0)
-	if err != nil {
-		return nil, err
+	operations := int64(1)
+	if c.Continued {
+		operations = 0
 	}
-	d.open++
-	return &file{File: f, disk: d}, nil
+	r.diskCalls.Add(work.DiskCall{Class: c.Class, Direction: directions[c.Kind]}, operations, c.Bytes)
 }
 
-func (d *disk) SyncDir(dir string) error {
-	d.sync()
-	return d.FS.SyncDir(dir)
-}
-
-type file struct {
-	vfs.File
-	disk    *disk
-	dirty   int       // bytes of buffered writes
-	written time.Time // when the writes of BeginDirect end
-}
-
-func (f *file) Close() error {
-	f.disk.open--
-	return f.File.Close()
-}
-
-func (f *file) ReadAt(p []byte, off int64) (int, error) {
-	n, err := f.File.ReadAt(p, off)
-	f.disk.read(n)
-	return n, err
-}
-
-func (f *file) ReadDirect(p []byte, off int64) (int, error) {
-	n, err := f.File.ReadDirect(p, off)
-	f.disk.read(n)
-	return n, err
-}
-
-func (f *file) WriteAt(p []byte, off int64) (int, error) {
-	f.dirty += len(p)
-	return f.File.WriteAt(p, off)
-}
-
-func (f *file) Writev(bufs [][]byte, off int64) (int64, error) {
-	n, err := f.File.Writev(bufs, off)
-	f.dirty += int(n)
-	return n, err
-}
-
-func (f *file) WriteDirect(p []byte, off int64) (int, error) {
-	f.disk.write(len(p))
-	return f.File.WriteDirect(p, off)
-}
-
-func (f *file) WriteAside(p []byte, off int64) (int, error) {
-	f.disk.write(len(p))
-	return f.File.WriteAside(p, off)
-}
-
-func (f *file) BeginDirect(p []byte, off int64) error {
-	f.written = f.disk.transfer(len(p))
-	return f.File.BeginDirect(p, off)
-}
-
-func (f *file) EndDirect() error {
-	time.Sleep(time.Until(f.written))
-	return f.File.EndDirect()
-}
-
-func (f *file) Datasync() error {
-	if dirty := f.dirty; dirty > 0 {
-		f.dirty = 0
-		f.disk.write(dirty)
+// classOf returns one of wire.Classes. The WAL takes the turns for its commits and its zeros itself.
+func classOf(c work.Caller) string {
+	switch {
+	case strings.Contains(c.Name, "vfs.Zeros"):
+		return wire.Zeros
+	case slices.Contains(wire.Classes, c.Class):
+		return c.Class
 	}
-	f.disk.sync()
-	return f.File.Datasync()
+	return wire.OtherClass
 }
 
-func (f *file) Punch(off, n int64) error { return vfs.Punch(f.File, off, n) }
-func (f *file) Space() (int64, error)    { return vfs.Space(f.File) }
+// diskParts splits a statistic of the disks by caller. It covers one class, or all classes if the class is empty.
+func diskParts(statistic string, callers []work.Caller, class string) map[string]float64 {
+	parts := map[string]float64{}
+	for _, c := range callers {
+		transfers := c.Direction != work.Freed
+		switch {
+		case class != "" && classOf(c) != class:
+		case statistic == wire.DiskOperations:
+			parts[c.Name] += float64(c.Operations)
+		case statistic == wire.DiskBytes && transfers, statistic == wire.ReadBytes && c.Direction == work.Read:
+			parts[c.Name] += float64(c.Bytes)
+		case statistic == wire.LargestTransfer && transfers, statistic == wire.LargestFree && !transfers:
+			parts[c.Name] = max(parts[c.Name], float64(c.Largest))
+		}
+	}
+	return parts
+}
+
+// diskQuantities describes the I/O of a part of a workload.
+func diskQuantities(done work.DiskWork) (list []quantity) {
+	for _, statistic := range []string{wire.DiskOperations, wire.DiskBytes, wire.ReadBytes} {
+		list = append(list, quantity{statistic: statistic, byStack: true,
+			parts: func() map[string]float64 { return diskParts(statistic, done.Callers(), "") }})
+	}
+	return list
+}
+
+// classFigures describes the I/O of each class in a whole workload, so that the commits do not hide the other classes.
+func classFigures(done work.DiskWork) (figures []wire.Figure) {
+	callers := done.Callers()
+	for _, class := range wire.Classes {
+		operation := "class-" + strings.ReplaceAll(class, "_", "-")
+		for _, s := range slices.Sorted(maps.Keys(wire.ClassThresholds)) {
+			f := workFigure(operation, s, diskParts(s, callers, class), 1, wire.ClassThresholds[s])
+			if s == wire.LargestTransfer || s == wire.LargestFree {
+				f.Value = slices.Max(append(slices.Collect(maps.Values(f.Parts)), 0))
+			}
+			f.NeedsRoles = true
+			figures = append(figures, f)
+		}
+	}
+	return figures
+}
 
 // eachFile visits the files of the node. It takes no time.
 func (n *node) eachFile(visit func(name string, f vfs.File)) {

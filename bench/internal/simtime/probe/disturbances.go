@@ -26,7 +26,7 @@ var disturbances = map[string]disturbance{
 	"beside-elections": {play: (*disturbed).moveLeaders, pace: 5 * ms, slack: 4 * ms},
 	"beside-crashes":   {play: (*disturbed).crashAll, slack: 15 * ms},
 	"beside-hiccups":   {play: (*disturbed).hiccup, slack: 30 * ms},
-	"beside-isolation": {play: (*disturbed).isolate, slack: 40 * ms},
+	"beside-isolation": {play: (*disturbed).isolateNode, slack: 40 * ms},
 	"beside-slow-disk": {play: (*disturbed).slowDownDisk, pace: 100 * ms, slack: 30 * ms},
 	"beside-full-disk": {prepare: (*disturbed).fillWAL, play: (*disturbed).fillOneDisk, slack: 70 * ms},
 	"beside-streams": {pace: 10 * ms, slack: 5 * ms, play: (*disturbed).saturateLinks, bypassed: true,
@@ -122,29 +122,26 @@ func (d *disturbed) crashAll() {
 // hiccup causes faults that are too short to justify an election.
 func (d *disturbed) hiccup() {
 	for _, n := range d.nodes {
-		n.host.isolate(300 * ms)
+		d.isolate(n, 300*ms)
 		time.Sleep(time.Second)
-		n.disk.flushes.reserve(700 * ms)
+		n.disk.StallFlushes(700 * ms)
 		time.Sleep(1500 * ms)
 	}
-	d.nodes[0].host.resetPeers()
+	d.resetPeers(d.nodes[0])
 	time.Sleep(2 * time.Second)
 }
 
-// isolate cuts a node off from the other nodes, but not from the clients.
-func (d *disturbed) isolate() {
+func (d *disturbed) isolateNode() {
 	time.Sleep(time.Second)
-	d.nodes[0].host.isolate(8 * time.Second)
+	d.isolate(d.nodes[0], 8*time.Second)
 	d.timed("return", 3*time.Second, func() error { d.awaitLeaders(); return nil })
 }
 
 func (d *disturbed) slowDownDisk() {
-	disk := d.nodes[0].disk
-	disk.syncTime *= 100
+	d.nodes[0].setSyncTime(100 * wire.Sync)
 	time.Sleep(25 * time.Second)
-	disk.syncTime = wire.Sync
-	disk = d.nodes[1].disk
-	disk.flushes.reserve(8 * time.Second)
+	d.nodes[0].setSyncTime(wire.Sync)
+	d.nodes[1].disk.StallFlushes(8 * time.Second)
 	time.Sleep(8 * time.Second)
 }
 
@@ -164,7 +161,7 @@ func (d *disturbed) fillOneDisk() {
 // saturateLinks lets both followers of the light partitions send more than their links carry.
 func (d *disturbed) saturateLinks() {
 	for _, n := range d.nodes {
-		n.host.rate = wire.LinkRate / 10
+		d.setLink(n.host.ID(), wire.LinkRate/10)
 	}
 	d.crowd(time.Second, 4, func(cl *kgo.Client, n int) error {
 		return produce(cl, d.topic.record(1+n/4%2, 100<<10))()
@@ -193,7 +190,7 @@ func (d *disturbed) prepareFlood() {
 }
 
 func (d *disturbed) flood() {
-	d.nodes[2].disk.rate = 2 * limitedRate
+	d.nodes[2].setDiskRate(2 * limitedRate)
 	for _, cl := range d.heavy {
 		for n := range 24 {
 			cl.Produce(context.Background(), d.topic.record(n, 100<<10), mustDeliver)
@@ -224,7 +221,7 @@ func (r *run) sendFetches(t topic, offset int64) net.Conn {
 	part.FetchOffset, part.PartitionMaxBytes = offset, 1<<20
 	req.Version = 11
 	req.Topics = []kmsg.FetchRequestTopic{{Topic: t.name, Partitions: []kmsg.FetchRequestTopicPartition{part}}}
-	conn, err := (&host{net: r.net, rng: r.newRand()}).Dial(context.Background(), address(1, 9092))
+	conn, err := r.newClientHost().Dial(context.Background(), address(1, 9092))
 	for id := int32(0); id < 4 && err == nil; id++ {
 		_, err = conn.Write(new(kmsg.RequestFormatter).AppendRequest(nil, req, id))
 	}
@@ -247,7 +244,7 @@ func (d *disturbed) lagBehind() {
 // keepHouse lets the scrub, a repair and retention run on limited disks.
 func (d *disturbed) keepHouse() {
 	for _, n := range d.nodes {
-		n.disk.rate = limitedRate
+		n.setDiskRate(limitedRate)
 	}
 	d.timed("repair", scrubEvery/2, func() error { d.repair(d.nodes[0]); return nil })
 	c, before := d.newCaller(d.topic), d.nodes[0].usedSpace()

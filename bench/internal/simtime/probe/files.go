@@ -20,7 +20,7 @@ import (
 	"dyno/wal/vfs"
 )
 
-// The model has no page cache, and its nodes have small budgets. One workload therefore runs a single node with the
+// The model makes no system calls, and its nodes have small budgets. One workload therefore runs a single node with the
 // default sizes on the real disk, and asks the kernel what it has read and written. It times nothing.
 
 // The records fit into the node's cache, but not into one segment of the WAL.

@@ -46,7 +46,7 @@ func (l *mixedLoad) overload() {
 	flooded, light := l.createTopic("flooded", []int32{1}), l.newClient()
 	must(produce(light, l.topic.record(0, smallBytes))())
 	for _, n := range l.nodes {
-		n.disk.rate = 4 * limitedRate
+		n.setDiskRate(4 * limitedRate)
 	}
 	beside, flood := l.newCoarseSeries("beside", wire.Irregular, wire.Mean), l.newCoarseSeries("flood", wire.Irregular,
 		wire.Mean)
@@ -70,7 +70,7 @@ func (l *mixedLoad) competeForDisks() {
 	l.stream("fill", l.admin, l.topic, 100, 60<<10)
 	must(l.reassign(1, 2))
 	for _, n := range l.nodes {
-		n.disk.rate = limitedRate
+		n.setDiskRate(limitedRate)
 	}
 	c := l.newCaller(l.topic)
 	wait := func(r response) error {
@@ -304,5 +304,5 @@ func (l *mixedLoad) countMoves(c *caller) {
 	for _, m := range members {
 		moved["the assignor"] += float64(m.lost)
 	}
-	l.report("scale-out", wire.Steady, 1, quantity{wire.MovedPartitions, func() map[string]float64 { return moved }})
+	l.report("scale-out", wire.Steady, 1, known(wire.MovedPartitions, moved))
 }

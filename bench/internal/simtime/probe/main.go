@@ -31,6 +31,9 @@ const scenarioMax = 4 * time.Minute
 // realTime has a function for each of wire.RealTime.
 var realTime = map[string]func(*work.Meter) []wire.Figure{"sockets": inspectSockets, "files": inspectFiles}
 
+// observeRoles is nil in a commit that has no package waits.
+var observeRoles func(*work.Waits)
+
 func main() {
 	var job wire.Job
 	if err := json.Unmarshal([]byte(os.Getenv(wire.JobVariable)), &job); err != nil {
@@ -40,20 +43,27 @@ func main() {
 	if err != nil {
 		log.Fatal("probe: ", err)
 	}
-	mix := wire.FindMix(job.Scenario)
+	mix, diskCalls, waits := wire.FindMix(job.Scenario), work.NewDiskCalls(), work.NewWaits(meter)
+	if observeRoles != nil {
+		observeRoles(waits)
+	}
 	test := func(t *testing.T) { // a bubble requires a *testing.T
 		cryptotest.SetGlobalRandom(t, job.Seed)
 		synctest.Test(t, func(*testing.T) {
-			r := &run{tracer: newTracer(job), seed: job.Seed, net: network{}, step: "the start of the cluster",
-				meter: meter, mix: mix, produced: map[string]int{}, consumed: map[string]int{}}
+			r := &run{tracer: newTracer(job), seed: job.Seed, step: "the start of the cluster", meter: meter,
+				diskCalls: diskCalls, waits: waits, net: newNetwork(job.Seed), mix: mix, produced: map[string]int{},
+				consumed: map[string]int{}}
+			diskWork := diskCalls.Watch()
 			time.AfterFunc(scenarioMax, func() {
 				must(fmt.Errorf("it hangs: %s has not ended after %v of simulated time", r.unfinished(), scenarioMax))
 			})
 			r.play(job.Scenario)
-			exit(r.outcome(job.Explain))
+			exit(r.outcome(job.Explain, diskWork()))
 		})
 	}
-	if inspect := realTime[job.Scenario]; inspect != nil {
+	if job.Scenario == wire.ListBlocks {
+		go func() { exit(wire.Outcome{Blocks: meter.Blocks()}) }()
+	} else if inspect := realTime[job.Scenario]; inspect != nil {
 		go func() { exit(wire.Outcome{Figures: inspect(meter), Called: meter.Called()}) }()
 	} else {
 		go testing.Main(func(string, string) (bool, error) { return true, nil },
@@ -79,15 +89,17 @@ func (r *run) play(workload string) {
 	}
 }
 
-func (r *run) outcome(explain bool) wire.Outcome {
-	o := wire.Outcome{Called: r.meter.Called()}
+func (r *run) outcome(explain bool, diskWork work.DiskWork) wire.Outcome {
+	o := wire.Outcome{Called: r.meter.Called(), Taken: r.meter.Taken(), HasRoles: observeRoles != nil}
 	runtime.MemProfileRate = 0
+	o.Waits = r.waits.List()
 	for _, s := range r.series {
 		o.Figures = append(o.Figures, s.figures()...)
 	}
 	for _, figures := range r.counts {
 		o.Figures = append(o.Figures, figures()...)
 	}
+	o.Figures = append(o.Figures, classFigures(diskWork)...)
 	for i := range o.Figures {
 		if !explain {
 			o.Figures[i].Parts = nil

@@ -14,6 +14,7 @@ import (
 
 	"dyno/engine"
 	"dyno/engine/ids"
+	"dyno/internal/memnet"
 	"dyno/wal/vfs"
 )
 
@@ -26,7 +27,8 @@ const pastWAL = 1 << 20
 func (l *mixedLoad) addNode() error {
 	first := l.nodes[0].cfg
 	n := l.newNode(first.WAL, first.Peers[:1:1])
-	n.cfg.Peers = append(n.cfg.Peers, engine.Peer{Node: ids.NodeID(len(l.nodes)), Raft: namePrefix + n.cfg.RaftAddr})
+	id := len(l.nodes)
+	n.cfg.Peers = append(n.cfg.Peers, engine.Peer{Node: ids.NodeID(id), Raft: memnet.HostName(id) + ":9192"})
 	if err := l.post(fmt.Sprint("/cluster/add-node?node=", len(l.nodes))); err != nil {
 		return err
 	}
@@ -125,7 +127,7 @@ func (l *mixedLoad) freezeLeader() {
 	l.fill(l.admin, 32<<10)
 	time.Sleep(time.Second)
 	must(produce(l.admin, l.batch(0, 0)...)()) // the node's other partition stays idle
-	n.host.frozen = true
+	l.net.Pause(n.host.ID(), true)
 	until := func(condition func(*kmsg.MetadataResponse) bool) func() error {
 		return func() error {
 			await(func() bool { // any other call could wait for the frozen node

@@ -88,7 +88,7 @@ func pastBudget(r *run) {
 	r.offer(s, large, 125, largeBytes)
 	r.window(s, 1500*ms, 5*time.Second)
 
-	time.Sleep(time.Second)
+	time.Sleep(3 * time.Second) // reads are paced for a while after the last commit of retention
 	r.readBacklog(small, 32<<10)
 }
 
@@ -124,7 +124,10 @@ func limitedDisk(r *run) {
 	backlog := r.newSeries("read-backlog", 0, []string{wire.Mean})
 	produced.tolerance, backlog.tolerance = 0.2, 0.2 // both depend on when the nodes probe the limit
 	r.offer(produced, t, 125, 1<<10, kgo.RecordPartitioner(kgo.StickyKeyPartitioner(nil)))
-	r.repeat(0, func(int) { r.readAll(backlog, cold, 1<<20).Close() })
+	r.repeat(0, func(int) {
+		r.dropPageCaches()
+		r.readAll(backlog, cold, 1<<20).Close()
+	})
 	produced.regularity = wire.Irregular
 	r.window(produced, 2*time.Second, 4*time.Second)
 }
@@ -182,7 +185,7 @@ func fullSpeed(r *run) {
 func slowFollower(r *run) {
 	r.startCluster(roomyWAL)
 	t := r.createTopic("slow", []int32{1, 2, 1, 2})
-	r.nodes[2].disk.syncTime *= 50
+	r.nodes[2].setSyncTime(50 * wire.Sync)
 	produced := r.newSeries("produce", acknowledged, allStatistics)
 	r.offer(produced, t, 400, 1<<10)
 	r.consume(r.newSeries("end-to-end", acknowledged, allStatistics), t)

@@ -10,14 +10,15 @@ import (
 
 // situation is a workload that begins with a cluster and a topic, both like those of a generated workload.
 type situation struct {
-	play  func(*mixedLoad)
-	setUp func(n *node, id int) // may be nil
-	mix   wire.Mix
+	play     func(*mixedLoad)
+	setUp    func(n *node, id int) // may be nil
+	mix      wire.Mix
+	distance time.Duration // between the nodes
 }
 
 func littleMemory(n *node, _ int) { n.cfg.Limits.MemoryBytes, n.cfg.WAL = 64<<20, tightWAL }
 
-// situations has an entry for each of wire.Situations. backup.go adds its own entry, because old commits lack backups.
+// situations has an entry for each of wire.Situations. backup.go and aged.go add entries that old commits lack.
 var situations = map[string]situation{
 	"replace-node":  {play: (*mixedLoad).replaceNode},
 	"lost-disk":     {play: (*mixedLoad).loseDisk},
@@ -27,8 +28,8 @@ var situations = map[string]situation{
 	"full-disk":     {play: (*mixedLoad).fillDisks},
 	"overload":      {play: (*mixedLoad).overload, setUp: littleMemory},
 	"throttled":     {play: (*mixedLoad).throttle},
-	"distant-sites": {play: (*mixedLoad).crossSites, setUp: func(n *node, id int) {
-		n.cfg.Rack, n.cfg.Timeouts, n.cfg.WAL, n.host.distance = rack(id)+"/1", engine.TimeoutsWAN, tightWAL, 10*ms
+	"distant-sites": {play: (*mixedLoad).crossSites, distance: 10 * ms, setUp: func(n *node, id int) {
+		n.cfg.Rack, n.cfg.Timeouts, n.cfg.WAL = rack(id)+"/1", engine.TimeoutsWAN, tightWAL
 	}},
 	"grpc": {play: (*mixedLoad).loadAndCatchUp, setUp: func(n *node, _ int) {
 		n.cfg.PeerTransport = engine.TransportGRPC
@@ -45,10 +46,9 @@ var situations = map[string]situation{
 	"stalled-peers": {play: (*mixedLoad).stallPeers, setUp: littleMemory},
 	"encrypted": {play: (*mixedLoad).transferInBulk, mix: wire.Mix{wire.TLS},
 		setUp: func(n *node, _ int) { n.cfg.WAL = tightWAL }},
-	"wide-past-budget": {play: (*mixedLoad).spreadPastBudget, setUp: func(n *node, _ int) { n.cfg.WAL = tightWAL }},
-	"long-pipes":       {play: (*mixedLoad).fillLongPipes, setUp: func(n *node, _ int) { n.cfg.WAL = roomyWAL }},
-	"monitoring":       {play: (*mixedLoad).monitor},
-	"log-dirs":         {play: (*mixedLoad).moveToLogDir},
+	"long-pipes": {play: (*mixedLoad).fillLongPipes, setUp: func(n *node, _ int) { n.cfg.WAL = roomyWAL }},
+	"monitoring": {play: (*mixedLoad).monitor},
+	"log-dirs":   {play: (*mixedLoad).moveToLogDir},
 	"small-backlog": {play: (*mixedLoad).catchUpInSmallBatches, setUp: func(n *node, _ int) {
 		n.cfg.WAL, n.cfg.WAL.TailBytes = roomyWAL, 256<<10
 	}},
@@ -63,6 +63,7 @@ func (r *run) playSituation(name string) {
 		must(errors.New("the commit lacks this feature"))
 	}
 	r.mix, r.setUp = append(wire.Mix{}, s.mix...), s.setUp
+	r.separateSites(s.distance)
 	r.startCluster(tinyWAL)
 	l := r.newMixedLoad()
 	r.warm = time.Now()

@@ -25,7 +25,7 @@ type wait struct {
 }
 
 type site struct {
-	stack [16]uintptr
+	stack [24]uintptr
 	lock  bool
 }
 
@@ -64,14 +64,15 @@ func (t *tracer) explain(samples []sample) map[string]float64 {
 	return spent
 }
 
+// onTheLink is the wait of a message for its bandwidth, or for a broken link. It has no caller.
+const onTheLink = "the transfer of a message"
+
 // modelWaits names the waits of the model by their functions.
 var modelWaits = map[string]string{
-	"main.(*disk).sync": "a sync", "main.(*disk).read": "a disk read", "main.(*disk).write": "a disk write",
-	"main.(*file).EndDirect": "a disk write", "main.(*conn).Write": "a message", "main.(*host).Dial": "a dial",
+	"simdisk.awaitSync": "a sync", "simdisk.awaitRead": "a disk read", "simdisk.awaitWrite": "a disk write",
+	"simdisk.awaitFree": "a discard", "memnet.wire.send": "a message", "memnet.Host.Dial": "a dial",
+	"memnet.wire.queueAtSlowLinks": onTheLink, "memnet.wire.schedule": onTheLink,
 }
-
-// callersMax is how many functions of the engine the name of a wait shows.
-const callersMax = 3
 
 // name describes a wait, as in "a sync in wal.flusher.sync, from wal.flusher.run".
 func (s *site) name() string {
@@ -81,24 +82,29 @@ func (s *site) name() string {
 	}
 	var callers []string
 	frames := runtime.CallersFrames(s.stack[:])
-	for more := true; more && len(callers) < callersMax; {
+	for more := true; more; {
 		var f runtime.Frame
 		f, more = frames.Next()
+		short := receiverMarks.Replace(f.Function[strings.LastIndex(f.Function, "/")+1:])
 		switch name := f.Function; {
-		case modelWaits[name] != "":
-			kind = modelWaits[name]
+		case modelWaits[short] != "":
+			kind = modelWaits[short]
+		case strings.HasPrefix(name, "dyno/bench/"):
 		case name == "dyno/internal/sleep.For", name == "dyno/engine/internal/lifecycle.Sleep":
 			// These helpers stand in for time.Sleep, in newer and in older commits.
 		case strings.HasPrefix(name, "dyno/"):
-			callers = append(callers, receiverMarks.Replace(name[strings.LastIndex(name, "/")+1:]))
+			callers = append(callers, short)
 		case strings.Contains(name, "grpc") || strings.Contains(name, "memberlist"):
 			other = "the control plane"
 		}
 	}
+	if kind == onTheLink {
+		return kind
+	}
 	if len(callers) == 0 {
 		return kind + " in " + other
 	}
-	return kind + " in " + strings.Join(callers, ", from ")
+	return kind + " in " + strings.Join(callers, wire.From)
 }
 
 var receiverMarks = strings.NewReplacer("(*", "", ")", "")

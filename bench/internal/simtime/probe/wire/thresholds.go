@@ -26,6 +26,9 @@ const (
 	Elections       = "elections"
 )
 
+// The statistics of the largest single call of a class, in bytes.
+const LargestTransfer, LargestFree = "largest-transfer", "largest-free"
+
 // The statistics of what all nodes hold at one time.
 const (
 	Heap       = "heap"
@@ -46,7 +49,9 @@ const Growth = "-growth"
 // Tolerance is the tolerance of the scenarios' latencies. WideTolerance is for figures that vary much between seeds.
 const Tolerance, WideTolerance = 0.05, 0.5
 
-// Threshold says which regression of a figure may pass.
+// Threshold says which regression of a figure may pass. The slack of a coarse latency is 0.5 ms for most calls, up to
+// 140 ms beside a disturbance, and up to 3 s for an event. With a slack of 70 ms and a tolerance of 50 %, a mean may
+// therefore rise by 35 ms even if it was 2 ms.
 type Threshold struct {
 	Tolerance float64 // as a share of the base's value plus Slack
 	Slack     float64 // is added to both values before they are compared, so that tiny values do not decide
@@ -91,6 +96,10 @@ var tolerances = map[string]struct {
 // The noise of a count spreads over many functions, or comes and goes with the seed. If functions of the changed
 // packages need ConcentratedFactor times their work in every seed, the count therefore has ConcentratedTolerance.
 const ConcentratedFactor, ConcentratedTolerance, LargestShare = 3, 0.1, 0.01
+
+// ClassThresholds are for the I/O of one class of the scheduler in a whole workload.
+var ClassThresholds = map[string]Threshold{DiskOperations: {0.5, 300}, DiskBytes: {0.5, 2 << 20},
+	LargestTransfer: {1, 512 << 10}, LargestFree: {0.5, 256 << 10}}
 
 // RealThresholds allow for the pages of the program, for the kernel's read-ahead, and for the timing of real sockets.
 var RealThresholds = map[string]Threshold{DiskBytes: {0.5, 16 << 20}, SystemCalls: {1, 5000}, FullSyncs: {1, 100}}

@@ -35,6 +35,7 @@ var Growths = []string{
 //   - background runs a producer beside a move, a compaction and a deletion.
 //   - group-changes covers static members, a change of the protocol, timeouts, and the partitions that a join moves.
 //   - topic-configs also sends tiny and huge records, and headers.
+//   - wide-past-budget ages the cluster with a workload of package aging, and then reads, moves and compacts.
 //   - uncommon-clients covers old versions, exactly-once processing and a long transaction.
 var Situations = []string{
 	"replace-node", "lost-disk", "lost-majority", "damaged-files", "frozen-leader", "full-disk", "overload",

@@ -69,10 +69,7 @@ func frameAt(pc uintptr) (library frame) {
 	for more := true; more; {
 		var f runtime.Frame
 		f, more = inlined.Next()
-		qualified, _, _ := strings.Cut(f.Function, "[")
-		slash := strings.LastIndexByte(qualified, '/') + 1
-		last, name, _ := strings.Cut(f.Function[slash:], ".")
-		switch pkg := f.Function[:slash] + last; {
+		switch pkg, name := splitName(f.Function); {
 		case isHarness(pkg, f.File, name):
 			return frame{"", true}
 		case strings.HasPrefix(pkg, "dyno/"):

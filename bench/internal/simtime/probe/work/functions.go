@@ -8,13 +8,17 @@ import (
 	"regexp"
 	"runtime/coverage"
 	"strings"
+
+	"dyno/bench/internal/simtime/probe/wire"
 )
 
 // function is a function with coverage counters.
 type function struct {
 	pkg, name  string
-	display    string   // caches displayName
-	statements []uint32 // by block; nil if the function does not count
+	display    string       // caches displayName
+	statements []uint32     // by block; nil if the function does not count
+	blocks     []wire.Block // nil unless the function belongs to the broker
+	counters   []uint32     // by block; nil until the function is called
 }
 
 // These are offsets and sizes in version 1 of Go's coverage metadata. Source: src/internal/coverage/defs.go.
@@ -69,9 +73,11 @@ func readPackage(blob []byte) []function {
 			continue
 		}
 		functions[i].statements = make([]uint32, blocks)
+		relative, inRepository := strings.CutPrefix(file, "dyno/")
 		for block := range blocks {
-			for range 4 { // the line and the column of the block's start and end
-				v.next()
+			from, to := wire.Position{Line: v.next(), Column: v.next()}, wire.Position{Line: v.next(), Column: v.next()}
+			if inRepository {
+				functions[i].blocks = append(functions[i].blocks, wire.Block{File: relative, From: from, To: to})
 			}
 			functions[i].statements[block] = uint32(v.next())
 		}

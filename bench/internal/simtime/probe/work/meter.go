@@ -14,6 +14,8 @@ type Meter struct {
 	tally   *tally
 	runtime [2]metrics.Sample
 	spare   []snapshot // new memory would cost page faults
+
+	collections int // calls of Live
 }
 
 // allocated is the seeded runtime's count for one call stack.
@@ -107,6 +109,7 @@ func (m *Meter) Live(last bool) (objects, bytes Amounts) {
 	countLive(nil)
 	runtime.GC()
 	countLive(live)
+	m.collections++
 	return amountsOf(live, nil)
 }
 

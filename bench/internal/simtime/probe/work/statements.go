@@ -57,6 +57,7 @@ func (t *tally) addFunction(first int) {
 		return
 	}
 	f := &t.functions[pkg-1][t.counters[first+2]]
+	f.counters = t.counters[first+header:][:len(f.statements)]
 	for block, statements := range f.statements {
 		weights[header+block] = weight{statements, int32(len(t.called)), true}
 	}

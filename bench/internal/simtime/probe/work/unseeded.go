@@ -9,3 +9,11 @@ func unpin() {}
 func allocationSites() ([][12]uintptr, []allocated) { return nil, nil }
 
 func countLive([]allocated) {}
+
+func callers([]uintptr) {}
+
+func goroutineID() uint64 { return 0 }
+
+func onLateWake(func()) {}
+
+func onLock(func(uintptr, int)) {}
