@@ -16,9 +16,9 @@ const flushBytes = 256 << 10
 func (c *conn) write() {
 	defer c.srv.wg.Done()
 	pprof.SetGoroutineLabels(pprof.WithLabels(c.ctx, pprof.Labels("dyno", "kafka writer")))
+	waits.Take(waits.Connection)
 	defer c.cleanup()
 	for {
-		waits.Take(waits.Connection)
 		e, ok, done := c.ring.first()
 		switch {
 		case done:
@@ -41,6 +41,7 @@ func (c *conn) write() {
 			c.run(e.call)
 			c.srv.budget.release(int64(e.bytes))
 		}
+		waits.Take(waits.Connection)
 		c.ring.pop()
 		if c.wr.waiting() >= flushBytes && !c.flush() {
 			return

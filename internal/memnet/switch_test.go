@@ -115,8 +115,10 @@ func TestFairQueueing(t *testing.T) {
 			expect(t, "accept", err, nil)
 			s.SetLink(1, &SlowLink{BytesPerSecond: 1e6, FairQueueing: fair})
 			start := time.Now()
-			_, err = bulk.Write(make([]byte, 100e3))
-			expect(t, "write", err, nil)
+			for range 100 {
+				_, err = bulk.Write(make([]byte, 1000))
+				expect(t, "write", err, nil)
+			}
 			time.Sleep(2 * DefaultDelay)
 			expect(t, "transfer", transfer(sparse, sparsePeer, 1), nil)
 			if passed := time.Since(start) < 4*DefaultDelay; passed != fair {

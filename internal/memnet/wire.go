@@ -19,7 +19,9 @@ type wire struct {
 	// The due times of the first chunks include the wait at the slow links.
 	queued, queuedBytes int
 	timer               *time.Timer // see schedule
-	since               time.Time   // when the retransmit timeout began: at the last delivery, or the first send after idling
+
+	// since is when the retransmit timeout began: at the last delivery, or the first send after idling.
+	since time.Time
 }
 
 type chunk struct {

@@ -78,14 +78,20 @@ func (fs *FS[S, F]) describe(stored F, model *inode) F {
 
 // Remove removes a file.
 func (fs *FS[S, F]) Remove(name string) error {
-	err := fs.FileSystem.Remove(name)
+	if err := fs.FileSystem.Remove(name); err != nil {
+		fs.noteLookup()
+		return err
+	}
 	fs.disk.free(fs.class, func() int64 { return fs.disk.unlink(name) })
-	return err
+	return nil
 }
 
 // RemoveAll removes a tree.
 func (fs *FS[S, F]) RemoveAll(dir string) error {
-	err := fs.FileSystem.RemoveAll(dir)
+	if err := fs.FileSystem.RemoveAll(dir); err != nil {
+		fs.noteLookup()
+		return err
+	}
 	fs.disk.free(fs.class, func() (freed int64) {
 		for _, name := range slices.Collect(maps.Keys(fs.disk.files)) {
 			if name == dir || strings.HasPrefix(name, dir+"/") {
@@ -94,7 +100,7 @@ func (fs *FS[S, F]) RemoveAll(dir string) error {
 		}
 		return freed
 	})
-	return err
+	return nil
 }
 
 // Rename renames a file. The space of a file that it replaces is freed in no time.
