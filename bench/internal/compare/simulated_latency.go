@@ -128,7 +128,7 @@ func (c *Comparison) buildCheckFrom(ctx context.Context, source simtime.Source, 
 	if err != nil {
 		return check, err
 	}
-	changed, err := c.buildProbe(ctx, source, b, head, paired.Head)
+	changed, err := c.buildProbe(ctx, old.Source, b, head, paired.Head)
 	if err != nil {
 		return check, err
 	}

@@ -70,8 +70,10 @@ var returnsError = regexp.MustCompile(`^return (.* )?(err|Errorf \(.*\)|Join \(.
 
 // changedBlocks pairs the blocks with equal code: first within each function, and then across functions, so that a
 // block may move. The other blocks have changed, and so have those that use one of the changed values. A deleted block
-// is listed only if no changed block of its function can stand for it.
-func changedBlocks(before, after []sourceBlock, values []string) (changed []ChangedBlock) {
+// is listed only if no changed block of its function can stand for it. The expression of a case belongs to no
+// block, so a changed function without a changed block is listed with its first block.
+func changedBlocks(before, after []sourceBlock, functions, values []string) (changed []ChangedBlock) {
+	all := after
 	code := func(b sourceBlock) string { return strings.Join(b.tokens, " ") }
 	var users []sourceBlock
 	for _, b := range after {
@@ -89,6 +91,12 @@ func changedBlocks(before, after []sourceBlock, values []string) (changed []Chan
 	}
 	for _, b := range slices.Concat(after, users, before) {
 		if len(b.tokens) > 0 && !returnsError.MatchString(code(b)) && !slices.Contains(changed, b.ChangedBlock) {
+			changed = append(changed, b.ChangedBlock)
+		}
+	}
+	for _, b := range all {
+		sameFunction := func(other ChangedBlock) bool { return other.Function == b.Function }
+		if slices.Contains(functions, b.Function) && !slices.ContainsFunc(changed, sameFunction) {
 			changed = append(changed, b.ChangedBlock)
 		}
 	}

@@ -23,19 +23,20 @@ func blocksOf(text string) (list []sourceBlock) {
 func TestChangedBlocks(t *testing.T) {
 	const base = "f: if cached\nf: return hit\nf: return load(Step)\ng: return hit"
 	for name, c := range map[string]struct {
-		head   string
-		values []string
-		want   string
+		head              string
+		functions, values []string
+		want              string
 	}{
 		"renamed and moved": {head: "g: return hit\nh: if cached\nh: return hit\ni: return load(Step)", want: "[]"},
 		"edited":            {head: strings.Replace(base, "return hit", "return miss", 1), want: "[a.go:2 in a.f]"},
 		"added error":       {head: base + "\ng: return nil, err", want: "[]"},
 		"added copy":        {head: base + "\nf: return hit", want: "[a.go:5 in a.f]"},
 		"changed constant":  {head: base, values: []string{"a.Step"}, want: "[a.go:3 in a.f]"},
+		"changed case":      {head: base, functions: []string{"a.f"}, want: "[a.go:1 in a.f]"},
 		"deleted branch": {head: "f: return load(Step)\ng: return hit",
 			want: "[the deleted a.go:1 in a.f the deleted a.go:2 in a.f]"},
 	} {
-		if got := fmt.Sprint(changedBlocks(blocksOf(base), blocksOf(c.head), c.values)); got != c.want {
+		if got := fmt.Sprint(changedBlocks(blocksOf(base), blocksOf(c.head), c.functions, c.values)); got != c.want {
 			t.Errorf("%s: got %s, want %s", name, got, c.want)
 		}
 	}

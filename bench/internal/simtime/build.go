@@ -31,6 +31,8 @@ var ErrLeftOut = errors.New("the latency check was left out")
 // Built is the probe of a commit. Its executable is removed with the tree.
 type Built struct {
 	Probe
+	// Source lacks what the commit is too old for. Build the head with the base's Source, so that both run the same.
+	Source   Source
 	tree     *build.Tree
 	exe      string
 	packages []string // the import paths of the probe's dependencies
@@ -54,6 +56,9 @@ func Build(ctx context.Context, source Source, tree *build.Tree, v Variant) (*Bu
 	if err != nil {
 		return nil, err
 	}
+	if source, err = source.fitting(tree); err != nil {
+		return nil, err
+	}
 	// Go refuses an overlay below its module cache, which is where it stores the toolchains that it downloads.
 	dir := filepath.Join(tree.Dir(), home)
 	link, overlay := filepath.Join(dir, "_go"), filepath.Join(dir, "_overlay")
@@ -65,7 +70,7 @@ func Build(ctx context.Context, source Source, tree *build.Tree, v Variant) (*Bu
 	} else if err != nil {
 		return nil, err
 	}
-	b := &Built{tree: tree, exe: filepath.Join(dir, "probe.exe")}
+	b := &Built{Source: source, tree: tree, exe: filepath.Join(dir, "probe.exe")}
 	flags := []string{"-trimpath", "-buildvcs=false", "-tags=" + strings.Trim(v.Tags+",seeded", ","),
 		"-overlay=" + filepath.Join(overlay, seeded.File)}
 	list, err := b.runGo(ctx, link, "list", flags, "-deps", Package)

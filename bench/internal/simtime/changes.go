@@ -27,6 +27,7 @@ type Changes struct {
 	// Changed lists the functions whose code differs from the base's, or that use a constant or a variable whose value
 	// differs. A function that was only renamed or moved is not listed. The list is nil if the changes are not known.
 	Changed []string
+	Kept    map[string]bool // the functions that both commits have, and that have not changed
 	Blocks  []ChangedBlock
 }
 
@@ -44,7 +45,13 @@ func FindChanges(ctx context.Context, base, head *Built) (c Changes, _ error) {
 		}
 	}
 	functions, values := changedDeclarations(declarations[0], declarations[1])
-	return Changes{functions, changedBlocks(blocks[0], blocks[1], values)}, nil
+	c = Changes{functions, map[string]bool{}, changedBlocks(blocks[0], blocks[1], functions, values)}
+	for name, d := range declarations[1] {
+		if d.function && declarations[0][name].function && !slices.Contains(functions, name) {
+			c.Kept[name] = true
+		}
+	}
+	return c, nil
 }
 
 // changedDeclarations returns the changed functions, and the changed constants and variables.

@@ -26,15 +26,14 @@ const waitPrefix = "wait "
 
 // dependencies holds the waits of one commit in one workload.
 type dependencies struct {
-	seeds  map[wire.Dependency]int             // in how many seeds a dependency has occurred
-	lines  map[wire.Dependency]map[string]bool // at which lines
-	first  []wire.Wait                         // of the first seed
-	called map[string]bool
+	seeds map[wire.Dependency]int             // in how many seeds a dependency has occurred
+	lines map[wire.Dependency]map[string]bool // at which lines
+	waits []wire.Wait                         // one for each dependency and line, in the order of their occurrence
 }
 
 func (d *dependencies) add(o wire.Outcome) {
 	if d.seeds == nil {
-		*d = dependencies{map[wire.Dependency]int{}, map[wire.Dependency]map[string]bool{}, o.Waits, map[string]bool{}}
+		d.seeds, d.lines = map[wire.Dependency]int{}, map[wire.Dependency]map[string]bool{}
 	}
 	counted := map[wire.Dependency]bool{}
 	for _, wait := range o.Waits {
@@ -45,35 +44,48 @@ func (d *dependencies) add(o wire.Outcome) {
 		if d.lines[wait.Dependency] == nil {
 			d.lines[wait.Dependency] = map[string]bool{}
 		}
-		d.lines[wait.Dependency][wait.Line] = true
-	}
-	for _, name := range o.Called {
-		d.called[name] = true
+		if !d.lines[wait.Dependency][wait.Line] {
+			d.lines[wait.Dependency][wait.Line] = true
+			d.waits = append(d.waits, wait)
+		}
 	}
 }
 
+// stopsOthers reports whether the wait delays other partitions or clients than the one that it serves.
+func stopsOthers(d wire.Dependency) bool {
+	return d.Role == wire.Worker || d.Role == wire.Flusher || d.Locked
+}
+
 // addedWaits returns one wait for each dependency that the head has in all seeds so far, and that the base lacks.
-// A change of timing can lead to a wait that the base has only in another workload, such as a wait for memory. That
-// excuse does not hold for a worker or for a lock, whose waits stop other partitions.
+// A change of timing can lead a request to a wait that the base has only in another workload, such as a wait for
+// memory. Such a wait is new only if it stops others.
 func (w *workload) addedWaits() (added []wire.Wait) {
-	for _, wait := range w.headWaits.first {
+	judged, renamed := map[wire.Dependency]bool{}, map[wire.Dependency]int{}
+	for _, wait := range w.headWaits.waits {
 		d := wait.Dependency
-		listed := slices.ContainsFunc(added, func(other wire.Wait) bool { return other.Dependency == d })
-		inBase := w.baseWaits.seeds[d] > 0 || w.knownWaits[d] && d.Role != wire.Worker && !d.Locked
-		if !listed && !inBase && w.headWaits.seeds[d] == w.seeds && !w.hasMoved(d) {
+		inBase := w.baseWaits.seeds[d] > 0 || w.knownWaits[d] && !stopsOthers(d)
+		if !judged[d] && !inBase && w.headWaits.seeds[d] == w.seeds && !w.hasMoved(wait, renamed) {
 			added = append(added, wait)
 		}
+		judged[d] = true
 	}
 	return added
 }
 
-// hasMoved reports whether a function that the commit has changed or removed has lost a wait of the same role and kind.
-// The dependency then only has a new name.
-func (w *workload) hasMoved(d wire.Dependency) bool {
-	for old, lines := range w.baseWaits.lines {
-		similar := old.Role == d.Role && old.Kind == d.Kind && old.Locked == d.Locked
-		edited := w.reached[old.Place] || !w.headWaits.called[old.Place]
-		if similar && edited && len(w.headWaits.lines[old]) < len(lines) {
+// hasMoved reports whether a wait is one of the base under a new name. The base's wait must have the same role and
+// kind, and its function must have been changed or removed. Either that function has lost a line that stands for no
+// other wait, which renamed counts, or both waits pass the same lock to the same operation.
+func (w *workload) hasMoved(wait wire.Wait, renamed map[wire.Dependency]int) bool {
+	for _, old := range w.baseWaits.waits {
+		d := old.Dependency
+		if d.Role != wait.Role || d.Kind != wait.Kind || d.Locked != wait.Locked || w.Kept[d.Place] {
+			continue
+		}
+		if len(w.baseWaits.lines[d])-len(w.headWaits.lines[d]) > renamed[d] {
+			renamed[d]++
+			return true
+		}
+		if d.Locked && old.Waiter[0] == wait.Waiter[0] && old.Operation[0] == wait.Operation[0] {
 			return true
 		}
 	}

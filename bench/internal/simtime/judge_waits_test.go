@@ -10,11 +10,12 @@ import (
 	"dyno/bench/internal/simtime/probe/wire"
 )
 
-// heldBy returns the wait of a worker for a sync, through a lock that the holder takes at the given line.
+// heldBy returns the wait of a worker for a sync, through a lock that the holder takes at the given line. Each line has
+// its own lock.
 func heldBy(holder, line string) wire.Wait {
 	return wire.Wait{Dependency: wire.Dependency{Role: wire.Worker, Kind: "a sync", Place: holder, Locked: true},
 		Line: "dyno/a.go:" + line, Operation: []string{"store.sync", "store.checkpoint"}, Holder: []string{holder},
-		Waiter: []string{"a.apply"}, WaiterLine: "dyno/a.go:1"}
+		Waiter: []string{"a.apply" + line}, WaiterLine: "dyno/a.go:1"}
 }
 
 // waiting returns a probe with a constant latency. It runs the places of its waits and the function a.kept.
@@ -45,7 +46,7 @@ func TestNewWaits(t *testing.T) {
 		"equal": {base: waiting(old), head: waiting(old), want: gate.Pass},
 		"through a lock": {base: waiting(old), head: waiting(old, added), changed: []string{"a.added"}, want: gate.Fail,
 			text: "a Raft worker can newly wait for a sync in store.sync, from store.checkpoint: it takes the lock " +
-				"p.mu (a.go:1) in a.apply, and a.added takes the lock p.mu (a.go:3) and holds it meanwhile; " +
+				"p.mu (a.go:1) in a.apply3, and a.added takes the lock p.mu (a.go:3) and holds it meanwhile; " +
 				"changed on these stacks: a.added"},
 		"direct": {base: waiting(), head: waiting(direct), want: gate.Fail, text: "wait for a sync in a.added"},
 		"beside a changed holder": {base: waiting(old), head: waiting(old, added),
@@ -57,6 +58,12 @@ func TestNewWaits(t *testing.T) {
 		"at another line": {base: waiting(old), head: waiting(heldBy("a.old", "9")), want: gate.Pass},
 		"split": {base: waiting(old, heldBy("a.old", "4")), head: waiting(old, added),
 			changed: []string{"a.added", "a.old"}, want: gate.Pass},
+		"split into two holds of one lock": {base: waiting(old), head: waiting(old, heldBy("a.added", "2")),
+			want: gate.Pass},
+		"beside a renamed holder": {base: waiting(old), head: waiting(heldBy("a.renamed", "2"), added),
+			want: gate.Fail},
+		"waived again": {base: waiting(), head: waiting(added), want: gate.Pass,
+			waivers: beyond(waiver, []gate.Waiver{{Metric: waiver[0].Metric, Value: 1, Reason: "a second sync"}})},
 		"waived": {base: waiting(), head: waiting(added, direct), waivers: waiver, want: gate.Pass,
 			text: "without a waiver"},
 		"waived in the base": {base: waiting(), head: waiting(added), waivers: beyond(waiver, slices.Clone(waiver)),
@@ -68,7 +75,8 @@ func TestNewWaits(t *testing.T) {
 			want: gate.Pass},
 		"old base": {base: fake(1, wire.P50, 2, 0), head: waiting(added), want: gate.Pass, text: withoutRoles},
 	} {
-		r := runCheck(t, Check{Base: c.base, Head: c.head, Metric: "lone", Changes: Changes{Changed: c.changed},
+		changes := Changes{Changed: c.changed, Kept: map[string]bool{"a.kept": true}}
+		r := runCheck(t, Check{Base: c.base, Head: c.head, Metric: "lone", Changes: changes,
 			Waivers: c.waivers, HeadLine: func(string, int) string { return "\tp.mu.Lock()" }})
 		if r.Verdict != c.want || !strings.Contains(r.Text, c.text) {
 			t.Errorf("%s: %s: %s; want %s with %q", name, r.Verdict, r.Text, c.want, c.text)
@@ -76,9 +84,10 @@ func TestNewWaits(t *testing.T) {
 	}
 }
 
-// A change of timing can make a request reach an old wait in one more workload. A worker must not wait anywhere else.
+// A change of timing can make a request reach an old wait in one more workload. A shared goroutine must not.
 func TestWaitOfAnotherWorkload(t *testing.T) {
-	for role, want := range map[string]gate.Verdict{wire.Worker: gate.Fail, "a request": gate.Pass} {
+	for role, want := range map[string]gate.Verdict{wire.Worker: gate.Fail, wire.Flusher: gate.Fail,
+		"a request": gate.Pass} {
 		wait := wire.Wait{Dependency: wire.Dependency{Role: role, Kind: "a disk read", Place: "a.read"},
 			Operation: []string{"a.read"}}
 		r := runCheck(t, Check{Base: failingIn(waiting(), waiting(wait), "bulk", 1), Head: waiting(wait),

@@ -9,6 +9,7 @@ import (
 	"path"
 	"path/filepath"
 	"strings"
+	"testing/fstest"
 
 	"dyno/bench/build"
 	"dyno/internal/aging"
@@ -56,13 +57,12 @@ func hasDir(tree *build.Tree, elements ...string) bool {
 var optionalFiles = map[string]string{"probe/backup.go": "engine/backup", "probe/roles.go": "internal/waits",
 	"probe/aged.go": "internal/sleep"}
 
-// install replaces this package in a tree with the source.
-func (s Source) install(tree *build.Tree) error {
-	root := filepath.Join(tree.Dir(), home)
-	if err := os.RemoveAll(root); err != nil {
-		return err
-	}
+// fitting returns the source without the optional files that a tree cannot build.
+func (s Source) fitting(tree *build.Tree) (Source, error) {
+	fitting := Source{}
 	for dir, files := range s {
+		kept := fstest.MapFS{}
+		fitting[dir] = kept
 		err := fs.WalkDir(files, ".", func(name string, e fs.DirEntry, err error) error {
 			needed := optionalFiles[path.Join(dir, name)]
 			if err != nil || e.IsDir() || strings.HasSuffix(name, "_test.go") || !hasDir(tree, needed) {
@@ -72,14 +72,24 @@ func (s Source) install(tree *build.Tree) error {
 			for model := range s {
 				text = bytes.ReplaceAll(text, []byte(`"dyno/internal/`+model+`"`), []byte(`"dyno/`+home+"/"+model+`"`))
 			}
-			to := filepath.Join(root, dir, name)
-			return errors.Join(err, os.MkdirAll(filepath.Dir(to), 0o755), os.WriteFile(to, text, 0o644))
+			kept[name] = &fstest.MapFile{Data: text}
+			return err
 		})
 		if err != nil {
-			return err
+			return nil, err
 		}
 	}
-	return nil
+	return fitting, nil
+}
+
+// install replaces this package in a tree with the source.
+func (s Source) install(tree *build.Tree) error {
+	root := filepath.Join(tree.Dir(), home)
+	err := os.RemoveAll(root)
+	for dir, files := range s {
+		err = errors.Join(err, os.CopyFS(filepath.Join(root, dir), files))
+	}
+	return err
 }
 
 // Line returns a line of a file of the commit, or "" if there is no such line.

@@ -28,10 +28,12 @@ func NewWaivers(base, head *Built) ([]gate.Waiver, error) {
 	return beyond(old, list), err
 }
 
-// beyond reduces each waiver of the list by the old waiver for the same metric.
+// beyond reduces each waiver of the list by the old waiver for the same metric. A waiver for a wait has no amount, so
+// it is new if its reason is new.
 func beyond(old, list []gate.Waiver) []gate.Waiver {
 	for i := range list {
-		if at := slices.IndexFunc(old, func(o gate.Waiver) bool { return o.Metric == list[i].Metric }); at >= 0 {
+		at := slices.IndexFunc(old, func(o gate.Waiver) bool { return o.Metric == list[i].Metric })
+		if at >= 0 && (!strings.HasPrefix(list[i].Metric, waitPrefix) || list[i].Reason == old[at].Reason) {
 			list[i].Share, list[i].Value = max(0, list[i].Share-old[at].Share), max(0, list[i].Value-old[at].Value)
 		}
 	}

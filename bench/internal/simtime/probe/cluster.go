@@ -118,7 +118,7 @@ func (r *run) newNode(wal engine.WALConfig, peers []engine.Peer) *node {
 func (r *run) powerOn(n *node) {
 	n.host = r.newHost(slices.Index(r.nodes, n)+1, &n.sent)
 	n.disk = r.newDisk()
-	n.cfg.Network, n.cfg.FS = n.host, simdisk.Mount[vfs.FS, vfs.File](n.mem, n.disk)
+	n.cfg.Network, n.cfg.FS = n.host, n.mount()
 }
 
 // start returns when the node is ready.

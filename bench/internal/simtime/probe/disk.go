@@ -23,6 +23,35 @@ func (r *run) newDisk() *simdisk.Disk {
 	return d
 }
 
+// mount returns the node's file system. A commit without roles is also too old to ask the model what it asks the
+// kernel, such as which pages are cached. A newer commit that is compared with it must not have that
+// advantage.
+func (n *node) mount() vfs.FS {
+	fsys := simdisk.Mount[vfs.FS, vfs.File](n.mem, n.disk)
+	if observeRoles == nil {
+		return plainFS{fsys}
+	}
+	return fsys
+}
+
+// plainFS and plainFile hide all methods that package vfs does not export.
+type plainFS struct{ vfs.FS }
+
+type plainFile struct {
+	vfs.File
+	vfs.Sparse
+}
+
+func (p plainFS) Create(name string) (vfs.File, error) { return hidden(p.FS.Create(name)) }
+func (p plainFS) Open(name string) (vfs.File, error)   { return hidden(p.FS.Open(name)) }
+
+func hidden(f vfs.File, err error) (vfs.File, error) {
+	if err != nil {
+		return nil, err
+	}
+	return &plainFile{f, f.(vfs.Sparse)}, nil
+}
+
 // changeDisk changes the limits of the node's disk until its next power cut.
 func (n *node) changeDisk(change func(*simdisk.Limits)) {
 	limits := n.disk.Limits()

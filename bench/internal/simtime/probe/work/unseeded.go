@@ -12,7 +12,8 @@ func countLive([]allocated) {}
 
 func callers([]uintptr) {}
 
-func goroutineID() uint64 { return 0 }
+// A test can replace goroutineID.
+var goroutineID = func() uint64 { return 0 }
 
 func onLateWake(func()) {}
 
