@@ -45,6 +45,10 @@ const heapPerSegment = 4 << 10
 // mergeObjects is the number of extent lists that one merge or trim holds: 4 partitions times 64 segments.
 const mergeObjects = 256
 
+// The states of the shared segments rise by mergedSegments between two merges. If the merges are about an epoch apart,
+// several samples in a row fall before a merge. The peak of the files shows whether the segments level off.
+const mergedSegments, segmentStateSite = 64, "store.(*segmentTable).take"
+
 // A figure is a number that each sample has, or a number for each allocation site.
 type figure struct {
 	property property
@@ -187,6 +191,9 @@ func (r *ageRun) checkFigure(f figure) error {
 	if f.eachSite != nil {
 		for _, site := range slices.Sorted(maps.Keys(f.sites(last))) {
 			a := *f.eachSite
+			if strings.HasPrefix(site, segmentStateSite) {
+				a.slack += mergedSegments
+			}
 			if r.cfg.Restarts && f.atStart != nil { // a node's first restart may come late in the run
 				a.slack += max(f.atStart(first)[site]-f.sites(first)[site], 0) / int64(r.cfg.Nodes)
 			}

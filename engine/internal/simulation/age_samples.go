@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"path"
 	"runtime"
 	"slices"
 	"strings"
@@ -194,8 +195,8 @@ func (r *ageRun) measureRestarts(ctx context.Context, s *sample) error {
 	c.configure = func(cfg *engine.Config) {
 		scaled(cfg)
 		cfg.WAL.SortAfter, cfg.Limits.RetentionEvery, cfg.Scrub.Off = time.Hour, time.Hour, true
-		// Steady always has dead space, whose trims would triple the cost of some starts and miss the other starts.
-		if r.cfg.Kind == aging.Steady {
+		// These kinds always have dead space, whose trims would triple the cost of some starts and miss the others.
+		if r.cfg.Kind == aging.Steady || r.cfg.Kind == aging.Growing {
 			cfg.WAL.MoveEvery = time.Hour
 		}
 	}
@@ -205,6 +206,9 @@ func (r *ageRun) measureRestarts(ctx context.Context, s *sample) error {
 	for _, cost := range []*restart{&s.afterCut, &s.afterStop} {
 		_, allocated := r.census.allocations()
 		read := c.meters.sum().read
+		if r.cfg.Kind == aging.Growing {
+			read += newestIndexBytes(c)
+		}
 		if err = startAll(ctx, c, c.founders); err == nil {
 			sleep.For(ctx, loadTime)
 			_, now := r.census.allocations()
@@ -217,4 +221,26 @@ func (r *ageRun) measureRestarts(ctx context.Context, s *sample) error {
 		}
 	}
 	return err
+}
+
+// newestIndexBytesMax is the size at which a partition begins a new file, because its index is full.
+const newestIndexBytesMax = 512 << 10
+
+// newestIndexBytes returns the size of each partition's newest index, which a start reads once. The indexes of Growing
+// fill up during the whole run, so its starts are judged by what they read beyond that.
+func newestIndexBytes(c *cluster) (sum int64) {
+	partitions := path.Join(dataDir, "partitions")
+	for _, n := range c.founders {
+		dirs, _ := n.disk.List(partitions) // without the directory, the whole reads are judged
+		for _, dir := range dirs {
+			dir = path.Join(partitions, dir)
+			names, _ := n.disk.List(dir)
+			names = slices.DeleteFunc(names, func(name string) bool { return path.Ext(name) != ".idx" })
+			if len(names) > 0 {
+				size, _ := n.disk.Stat(path.Join(dir, slices.Max(names)))
+				sum += min(size, newestIndexBytesMax)
+			}
+		}
+	}
+	return sum
 }
