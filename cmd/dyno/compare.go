@@ -28,8 +28,8 @@ is the working tree, which stays unchanged. --record accepts no uncommitted chan
 resumes. For the commits of another broker or proxy, see dyno init --help.
 
   comparison  finds a regression of  on two cores      free disk
-  default     10 %                   3 to 10 minutes   8 GiB
-  --long      5 %                    11 to 25 minutes  8 GiB
+  default     10 %                   4 to 10 minutes   8 GiB
+  --long      5 %                    13 to 30 minutes  8 GiB
   --micro     5 %, only of CPU time  3 to 7 minutes    2 GiB
 
 Two running clusters (--a and --b, docs/compare-clusters.md): is B slower than A? The command lists their unequal

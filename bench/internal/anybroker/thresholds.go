@@ -11,6 +11,9 @@ const (
 	SustainedThroughput
 	Median
 	Tail
+	// SustainedTail is the p99 while the brokers reclaim space. A window has only a few offloads, whose syncs vary
+	// widely, so its thresholds are wide. A wait for background I/O multiplies this p99.
+	SustainedTail
 )
 
 // Form says how precisely a comparison can measure.
@@ -35,10 +38,14 @@ var thresholds = [...][3]struct{ effect, bound float64 }{
 	SustainedThroughput: {{0.05, 0.10}, {0.10, 0.25}, {0.10, 0.25}},
 	Median:              {{0.05, 0.10}, {0.05, 0.10}, {0.05, 0.10}},
 	Tail:                {{0.20, 0.50}, {0.10, 0.25}, {0.10, 0.25}},
+	SustainedTail:       {{0.50, 1.00}, {0.50, 1.00}, {0.50, 1.00}},
 }
+
+// percentiles holds gate.Metric.Percentile for the kinds that have one.
+var percentiles = map[Kind]int{Median: 50, Tail: 99, SustainedTail: 99}
 
 // Metric returns a deciding metric with its thresholds.
 func (f Form) Metric(name string, k Kind) gate.Metric {
 	return gate.Metric{Name: name, Effect: thresholds[k][f].effect, Bound: thresholds[k][f].bound,
-		Higher: k == Throughput || k == SustainedThroughput, Percentile: map[Kind]int{Median: 50, Tail: 99}[k]}
+		Higher: k == Throughput || k == SustainedThroughput, Percentile: percentiles[k]}
 }

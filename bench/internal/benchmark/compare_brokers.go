@@ -19,7 +19,7 @@ import (
 type MacroConfig struct {
 	// Long makes the phases longer, and selects the metrics for a comparison that restarts the brokers in each block.
 	Long bool
-	// PastBudget adds the phase that measures the throughput while the WAL is past its budget.
+	// PastBudget adds the phases that measure the throughput and the latency while the WAL is past its budget.
 	PastBudget bool
 	// Warmup applies once after each start of the brokers. Window is the length of the phase at a fixed rate.
 	Warmup, Window time.Duration
@@ -39,7 +39,8 @@ type Macro struct {
 }
 
 const (
-	// DefaultBlock is the duration of a block of the default comparison on two cores, with the window DefaultWindow.
+	// DefaultBlock is the duration of a block of the default comparison on two cores, with the window DefaultWindow,
+	// and without ReclaimWindow. It sets the 12 blocks for each start of the brokers, for which DefaultLuck holds.
 	// DefaultOverhead is each block's share of the time to relink, restart and warm up the brokers.
 	DefaultBlock, DefaultWindow, DefaultOverhead = 5 * time.Second, 500 * time.Millisecond, 3 * time.Second
 	// DefaultLuck is the gate.Sequential.Luck of dyno's brokers, which is 2 % for most metrics. The 21 starts in
@@ -48,7 +49,7 @@ const (
 
 	// LongBlock is the duration of a block of the long form on two cores. A comparison takes LongBlocks blocks, or
 	// LongBlocksMax on a noisy machine.
-	LongBlock                              = 60 * time.Second
+	LongBlock                              = 70 * time.Second
 	LongBlocks, LongBlocksMax, LongConfirm = 11, 17, 8
 )
 
@@ -68,7 +69,7 @@ func (m *Macro) Concurrent() int { return RunsPerBlock }
 type brokers struct {
 	commit       paired.Side
 	dir, program string
-	clusters     []*process.Cluster // with the default WAL budget and, if that phase is measured, with a small budget
+	clusters     []*process.Cluster // with the default WAL budget and, if PastBudget is set, with a small budget
 	dirs         []string           // the directories of the clusters
 	warm         []*phase           // the phases whose topics are filled
 }

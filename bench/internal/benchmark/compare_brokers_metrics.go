@@ -22,6 +22,9 @@ const (
 	ValueP99        = "response_p99_ms"
 	ValueSustained  = "sustained_records_per_s"
 
+	ValueSustainedP99 = "sustained_p99_ms"
+	valueSustainedP50 = "sustained_p50_ms" // informational
+
 	LoadRate    = "rate"    // records/s in the fixed-rate phase
 	LoadRecords = "records" // number of records in the saturated phase
 )
@@ -32,6 +35,8 @@ var relatedValues = map[string][]string{
 	valueProduceCPU: {"broker_cpu_1", "broker_cpu_2", "broker_cpu_3"},
 	ValueP50:        {"response_p50"},
 	ValueP99:        {"response_p999", "response_max"},
+
+	ValueSustainedP99: {valueSustainedP50},
 }
 
 func (m *Macro) Name() string { return "t" }
@@ -48,6 +53,8 @@ func (m *Macro) Described() map[string]any {
 	if m.PastBudget {
 		phase := smallStorage().Described()
 		phase["records"] = m.sustainedRecords()
+		phase["fixed_rate"] = map[string]any{"window_s": m.reclaimWindow().Seconds(), "partitions": reclaimPartitions,
+			"record_bytes": reclaimRecordBytes}
 		d["past_budget"] = phase
 	}
 	return d
@@ -59,14 +66,16 @@ func (m *Macro) Metrics() []gate.Metric {
 	if m.Long {
 		form = anybroker.Relinked
 	}
-	return slices.DeleteFunc([]gate.Metric{
+	metrics := []gate.Metric{
 		form.Metric(valueProduceCPU, anybroker.CPU), form.Metric(valueBurstCPU, anybroker.CPU),
 		form.Metric(ValueConsumeCPU, anybroker.CPU), form.Metric(ValueSaturated, anybroker.Throughput),
 		form.Metric(ValueP50, anybroker.Median), form.Metric(ValueP99, anybroker.Tail),
-		form.Metric(ValueSustained, anybroker.SustainedThroughput),
-	}, func(g gate.Metric) bool {
-		return m.Long && g.Name == ValueP50 || !m.PastBudget && g.Name == ValueSustained
-	})
+	}
+	if m.PastBudget {
+		metrics = append(metrics, form.Metric(ValueSustained, anybroker.SustainedThroughput),
+			form.Metric(ValueSustainedP99, anybroker.SustainedTail))
+	}
+	return slices.DeleteFunc(metrics, func(g gate.Metric) bool { return m.Long && g.Name == ValueP50 })
 }
 
 func (m *Macro) Columns() []conclusion.Column {
@@ -78,6 +87,8 @@ func (m *Macro) Columns() []conclusion.Column {
 		{Name: ValueP50, Label: "response p50, ms", Scale: 1, Form: "%.2f"},
 		{Name: ValueP99, Label: "response p99, ms", Scale: 1, Form: "%.2f"},
 		{Name: ValueSustained, Label: "sustained, records/s", Scale: 1, Form: "%.0f"},
+		{Name: ValueSustainedP99, Label: "sustained, response p99, ms", Scale: 1, Form: "%.2f"},
+		{Name: valueSustainedP50, Label: "sustained, response p50, ms", Scale: 1, Form: "%.2f"},
 		{Name: conclusion.ValueDiskTraffic, Label: "sustained, disk B/replica B", Scale: 1, Form: "%.2f"},
 		{Name: "response_p999", Label: "response p99.9, ms", Scale: 1e-6, Form: "%.2f"},
 		{Name: "response_max", Label: "response max, ms", Scale: 1e-6, Form: "%.2f"},
@@ -104,6 +115,8 @@ var macroUnits = []record.Unit{
 	{Name: valueBurstCPU, Unit: "cpu-s/Mrecord", Better: "lower"},
 	{Name: ValueP50, Unit: "ms", Better: "lower"},
 	{Name: ValueP99, Unit: "ms", Better: "lower"},
+	{Name: ValueSustainedP99, Unit: "ms", Better: "lower"},
+	{Name: valueSustainedP50, Unit: "ms", Better: "lower"},
 	{Name: "response_max", Unit: "ns", Better: "lower"},
 	{Name: "consume_cpu_1", Unit: "cpu-s/Mrecord", Better: "lower"},
 	{Name: "consume_cpu_2", Unit: "cpu-s/Mrecord", Better: "lower"},

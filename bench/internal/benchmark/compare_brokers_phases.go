@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"dyno/bench/gate"
 	"dyno/bench/internal/anybroker"
 	"dyno/bench/internal/conclusion"
 	"dyno/bench/internal/lab"
@@ -23,11 +24,15 @@ const (
 	// fixedRate is in records/s. It is low because waits for the CPU dilute the waits for the disk and for timers. At
 	// twice this rate, two clusters nearly fill two slow cores, which triples their p50.
 	fixedRate = 120
+	// pacedWarmup precedes each window at fixedRate.
+	pacedWarmup = 30 * time.Millisecond
 	// A run writes burstRecords records at full speed in each of its turns. Before the first run, burstFill records
 	// fill the brokers' caches, so that their heaps have stopped growing.
 	burstRecords, burstFill = 8000, 128_000
 	// Each pass of a run reads a topic of readRecords records.
 	readRecords = 32_000
+	// smallBudget is the WAL budget, in bytes, of the cluster that reclaims space.
+	smallBudget = 16 << 20
 	// longFactor is how much longer the phases of the long form are.
 	longFactor = 4
 )
@@ -46,7 +51,7 @@ func (m MacroConfig) passes() int { return m.scaled(3) }
 func (m MacroConfig) sustainedRecords() int64 { return int64(m.scaled(40_000)) }
 
 func smallStorage() lab.Storage {
-	return lab.NewStorage(16<<20, process.DefaultNodes, process.DefaultPartitions, process.DefaultNodes)
+	return lab.NewStorage(smallBudget, process.DefaultNodes, process.DefaultPartitions, process.DefaultNodes)
 }
 
 // phase is one part of each run of Macro. Each phase has its own topic.
@@ -58,28 +63,38 @@ type phase struct {
 	turns    int      // how often the runs of a block take turns; 0 means once
 	once     bool     // the phase cannot be short, so both runs of a commit share one measurement
 	fill     int64    // records that are written after the brokers have started
-	share    float64  // of the duration of a block on two cores
+	share    float64  // the duration on two cores, as a share of DefaultBlock
+
+	profileSeconds int // the shortest profile that covers what the phase measures; 0 means any length
+
 	// run performs the phase, and returns the number of records that it has moved.
 	run func(*Macro, context.Context, *phase, *macroRun) (int64, error)
 }
 
+// macroLoad completes the load of a phase.
+func macroLoad(topic string, c loadgen.Config) anybroker.Load {
+	c.Topic, c.Acks, c.RF = topic, loadgen.AcksAll, process.DefaultNodes
+	c.Partitions = cmp.Or(c.Partitions, process.DefaultPartitions)
+	c.Workload.Size.Fixed = cmp.Or(c.Workload.Size.Fixed, macroRecordBytes)
+	c.Verify, c.ProbeDuration, c.DrainTimeout = true, -1, 10*time.Second
+	return anybroker.Load{Config: c, Sequential: true}
+}
+
 func (m MacroConfig) newPhases() []*phase {
-	load := func(topic string, c loadgen.Config) anybroker.Load {
-		c.Topic, c.Acks, c.Partitions, c.RF = topic, loadgen.AcksAll, process.DefaultPartitions, process.DefaultNodes
-		c.Workload.Size.Fixed, c.Verify, c.ProbeDuration, c.DrainTimeout = macroRecordBytes, true, -1, 10*time.Second
-		return anybroker.Load{Config: c, Sequential: true}
-	}
-	// Brokers keep freeing space after the first phase. The most sensitive phase therefore comes last.
+	// Brokers keep freeing space after the sustained phase. One latency is therefore measured before that phase, and
+	// the other latency last.
 	return []*phase{
+		m.reclaimPhase(),
 		{run: (*Macro).sustained, metrics: []string{ValueSustained}, cluster: 1, once: true, share: 0.33,
 			fill: smallStorage().FillRecords(macroRecordBytes),
-			load: load("sustained", loadgen.Config{Records: m.sustainedRecords(), Consumers: 1, VerifyLive: true})},
+			load: macroLoad("sustained", loadgen.Config{Records: m.sustainedRecords(), Consumers: 1,
+				VerifyLive: true})},
 		{run: (*Macro).consume, metrics: []string{ValueConsumeCPU}, together: true, fill: readRecords,
-			load: load("read", loadgen.Config{}), share: 0.14},
+			load: macroLoad("read", loadgen.Config{}), share: 0.14},
 		{run: (*Macro).burst, metrics: []string{ValueSaturated, valueBurstCPU}, turns: m.turns(), fill: burstFill,
-			load: load("burst", loadgen.Config{Records: burstRecords}), share: 0.35},
+			load: macroLoad("burst", loadgen.Config{Records: burstRecords}), share: 0.35},
 		{run: (*Macro).paced, metrics: []string{valueProduceCPU, ValueP50, ValueP99}, together: true, share: 0.18,
-			load: load("paced", loadgen.Config{Rate: fixedRate, Warmup: 30 * time.Millisecond, Duration: m.Window,
+			load: macroLoad("paced", loadgen.Config{Rate: fixedRate, Warmup: pacedWarmup, Duration: m.Window,
 				Spread: 1, BufferedBytesMax: 2 << 20, Profile: loadgen.Profile{Arrivals: loadgen.Poisson}})},
 	}
 }
@@ -89,14 +104,20 @@ func (p *phase) open(settled []string) bool {
 	return slices.ContainsFunc(p.metrics, func(name string) bool { return !slices.Contains(settled, name) })
 }
 
-// QuickShare returns the share of a block's duration that remains once the given metrics are settled.
-func QuickShare(settled []string) (share float64) {
+// QuickShare returns the share of a block's duration that remains once some metrics are settled. The block has only the
+// phases of the given metrics, because older recordings lack the newer phases.
+func QuickShare(metrics []gate.Metric, settled []string) float64 {
+	var open, all float64
 	for _, p := range (MacroConfig{}).newPhases() {
+		if !slices.ContainsFunc(metrics, func(m gate.Metric) bool { return slices.Contains(p.metrics, m.Name) }) {
+			continue
+		}
+		all += p.share
 		if p.open(settled) {
-			share += p.share
+			open += p.share
 		}
 	}
-	return share
+	return open / all
 }
 
 // partOf reports whether a run has the phase. A profiled run has only the phase of its metric.
@@ -115,8 +136,11 @@ func (m *Macro) warmUp(ctx context.Context, r *macroRun) error {
 			continue
 		}
 		cfg := p.config(r)
-		if cfg.Create, cfg.Records = true, p.fill; p.fill == 0 {
+		cfg.Create, cfg.Records = true, p.fill
+		if p.fill == 0 {
 			cfg.Duration = m.Warmup
+		} else { // A topic is filled at full speed.
+			cfg.Rate, cfg.Warmup, cfg.Duration = 0, 0, 0
 		}
 		if err := m.whileUp(ctx, p, r, func(ctx context.Context) error {
 			out, _, err := p.load.Run(ctx, m.lab, "", cfg, nil)
@@ -237,7 +261,8 @@ func (m *Macro) paced(ctx context.Context, p *phase, r *macroRun) (int64, error)
 	if got == nil {
 		return 0, err
 	}
-	r.out.Response, r.out.Responses, r.out.Lagged = got.out.Response, got.out.Responses, got.out.Lagged
+	r.out.Response, r.out.Responses = got.out.Response, got.out.Responses
+	r.out.Lagged = r.out.Lagged || got.out.Lagged
 	ns := got.Response
 	maps.Copy(r.out.Values, map[string]float64{
 		valueProduceCPU: r.addCPU("broker_cpu_", got.before, got.after, got.Detail.Confirmed),
@@ -337,12 +362,14 @@ func (m *Macro) profiled(ctx context.Context, p *phase, r *macroRun) (records in
 	if err != nil {
 		return 0, err
 	}
+	profile := *r.Profile
+	profile.Seconds = max(profile.Seconds, p.profileSeconds)
 	taking, taken := context.WithCancel(ctx)
 	defer taken()
 	err = process.Parallel(2, func(i int) error {
 		if i == 0 {
 			defer taken()
-			return r.Profile.take(ctx, m.http, c, r.Run)
+			return profile.take(ctx, m.http, c, r.Run)
 		}
 		for records == 0 || taking.Err() == nil {
 			n, err := p.run(m, ctx, p, r)

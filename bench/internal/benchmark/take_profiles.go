@@ -103,6 +103,8 @@ func (m *Macro) Phase(metric string) string {
 		return "produce at saturation"
 	case ValueSustained:
 		return "produce past the WAL budget"
+	case ValueSustainedP99:
+		return "produce at a fixed rate past the WAL budget"
 	}
 	return "produce at a fixed rate"
 }

@@ -366,6 +366,7 @@ func (c *Comparison) minutes(blocks int) int {
 		block = benchmark.MicroBlock
 	} else if c.Sequential() {
 		block = benchmark.DefaultBlock + benchmark.DefaultOverhead + 2*(c.Window-benchmark.DefaultWindow)
+		block += benchmark.ReclaimWindow
 	}
 	return int(math.Ceil((time.Duration(blocks) * block).Minutes()))
 }
@@ -375,7 +376,7 @@ func (c *Comparison) defaultBenchmark(l *lab.Lab) benchmark.Benchmark {
 	if c.Micro {
 		return &benchmark.Micro{Lab: l}
 	}
-	// The sustained phase is skipped if the user has selected a metric of another phase.
+	// The phases past the WAL budget are skipped if the user has selected a metric of another phase.
 	return benchmark.NewMacro(l, benchmark.MacroConfig{Long: !c.Sequential(), Warmup: c.Warmup, Window: c.Window,
 		Settings: c.settings, PastBudget: !c.belowBudget && !slices.ContainsFunc(new(benchmark.Macro).Metrics(),
 			func(m gate.Metric) bool { return m.Name == c.Metric })})

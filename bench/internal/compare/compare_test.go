@@ -71,7 +71,7 @@ func TestProfilesGoWithTheirResult(t *testing.T) {
 	}
 }
 
-// The sustained throughput decides unless base cannot be measured past its WAL budget, and then the result says so.
+// The sustained metrics decide unless base cannot be measured past its WAL budget, and then the result says so.
 func TestAnOldBaseIsComparedBelowTheBudget(t *testing.T) {
 	opt := lab.Options{Results: t.TempDir(), Err: io.Discard}
 	opt.Lock, opt.Quiet = fmt.Sprint("@dyno-lab-test-old-base-", os.Getpid()), machine.AnyLoad
@@ -84,7 +84,10 @@ func TestAnOldBaseIsComparedBelowTheBudget(t *testing.T) {
 		metric  string
 		planned bool
 		want    error
-	}{{"", true, nil}, {benchmark.ValueSustained, true, process.ErrUsage}, {benchmark.ValueSaturated, false, nil}} {
+	}{
+		{"", true, nil}, {benchmark.ValueSaturated, false, nil},
+		{benchmark.ValueSustained, true, process.ErrUsage}, {benchmark.ValueSustainedP99, true, process.ErrUsage},
+	} {
 		cfg := &Comparison{Request: Request{Base: "HEAD", Metric: c.metric}}
 		if err := cfg.prepare(); err != nil {
 			t.Fatal(err)
@@ -93,7 +96,7 @@ func TestAnOldBaseIsComparedBelowTheBudget(t *testing.T) {
 		x := &execution{session: session{cfg: cfg, lab: l, measures: b}, benchmark: b,
 			programs: map[paired.Side]*benchmark.Program{paired.Base: {Path: "/bin/false"}}}
 		measured := func() bool { return x.described()["past_budget"] != nil }
-		sustained := func(m gate.Metric) bool { return m.Name == benchmark.ValueSustained }
+		sustained := func(m gate.Metric) bool { return strings.HasPrefix(m.Name, "sustained_") }
 		decides := func() bool { return slices.ContainsFunc(cfg.plan.Rule.Metrics, sustained) }
 		if measured() != c.planned || decides() != c.planned {
 			t.Errorf("--metric %q: the phase is measured: %v, and decides: %v", c.metric, measured(), decides())

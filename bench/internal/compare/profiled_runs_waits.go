@@ -18,7 +18,7 @@ func waitMetric(d *gate.Decision) string {
 	if d.Tails.Text(gate.Fail) != "" {
 		return benchmark.ValueP99
 	}
-	for _, metric := range []string{benchmark.ValueP99, benchmark.ValueP50,
+	for _, metric := range []string{benchmark.ValueP99, benchmark.ValueP50, benchmark.ValueSustainedP99,
 		benchmark.ValueSaturated, benchmark.ValueSustained} {
 		if slices.ContainsFunc(d.Findings, func(f gate.Finding) bool { return f.Confirmed && f.Metric == metric }) {
 			return metric

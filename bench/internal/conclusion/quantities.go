@@ -220,6 +220,8 @@ var terms = map[string]term{
 	"consume_cpu_s_per_million": {"broker CPU to consume", "CPU time of all brokers for consumed records"},
 	"records_per_s":             {"throughput", "records acknowledged per second at full load"},
 	"sustained_records_per_s":   {"sustained throughput", "at full load, with WAL reclaim and retention active"},
+	"sustained_p99_ms":          {"sustained p99 response", "at a fixed rate, while WAL space is reclaimed"},
+	"sustained_p50_ms":          {"sustained p50 response", "at a fixed rate, while WAL space is reclaimed"},
 	"response_p99_ms":           {"p99 response", "99 of 100 records were acknowledged within this time"},
 	"response_p50_ms":           {"p50 response", "half of the records were acknowledged within this time"},
 	"response_p999_ms":          {"p99.9 response", "999 of 1,000 records were acknowledged within this time"},

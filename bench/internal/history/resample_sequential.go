@@ -91,7 +91,7 @@ func resampleSequential(starts [][]trialBlock, rule gate.Rule, worse map[string]
 			if err != nil || d.Verdict != gate.Continue {
 				return d, err
 			}
-			share = benchmark.QuickShare(d.Settled())
+			share = benchmark.QuickShare(rule.Metrics, d.Settled())
 		}
 	}
 }
