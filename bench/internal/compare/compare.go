@@ -281,7 +281,7 @@ func Run(ctx context.Context, opt lab.Options, cfg Comparison) (_ *conclusion.Ve
 		return nil, err
 	}
 	opt.SetDefaults()
-	fmt.Fprintln(opt.Err, "once both commits are built, "+cfg.estimate(cfg.minutes))
+	fmt.Fprintln(opt.Err, cfg.announcement(&opt))
 	opt.Source = sourceOf(head)
 	c := &execution{session: session{cfg: &cfg, base: base, head: head},
 		programs: map[paired.Side]*benchmark.Program{}}
@@ -337,6 +337,14 @@ func (c *Comparison) findCommits(ctx context.Context) (repo *build.Repo, base, h
 // sourceOf returns the commit that a result names as its source.
 func sourceOf(head build.Commit) record.Commit {
 	return record.Commit{Hash: cmp.Or(head.SnapshotOf, head.Hash), Dirty: head.Uncommitted()}
+}
+
+// announcement says how long a comparison of two commits of dyno takes, if that is known before the first block.
+func (c *Comparison) announcement(opt *lab.Options) string {
+	if !opt.Disk.IsZero() {
+		return "the duration depends on the limits of the disks: the progress gives the time left after the first block"
+	}
+	return "once both commits are built, " + c.estimate(c.minutes)
 }
 
 // estimate says how long a verdict takes. The callback returns the minutes that a number of blocks takes.

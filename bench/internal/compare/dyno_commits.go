@@ -9,7 +9,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"time"
 
 	"dyno/bench/build"
 	"dyno/bench/internal/benchmark"
@@ -202,7 +201,6 @@ func (c *execution) Run(ctx context.Context, turns []paired.Turn) iter.Seq2[pair
 func (c *execution) run(ctx context.Context, turns []paired.Turn) ([]paired.Outcome, error) {
 	r, first := c.lab.Progress, turns[0]
 	r.Done, r.Total = benchmark.RunsPerBlock*first.Done+first.Place-1, benchmark.RunsPerBlock*first.Of
-	begun := time.Now()
 	r.Say(benchmark.RunName(first), "wait for quiet", "")
 	// If the machine stays busy, the run proceeds and the interference is treated as noise.
 	if _, err := machine.WaitQuiet(ctx, c.lab.Opt.Quiet.Between()); err != nil {
@@ -228,9 +226,6 @@ func (c *execution) run(ctx context.Context, turns []paired.Turn) ([]paired.Outc
 		if err := c.lab.Work.Settle(runs[i].Dir); err != nil {
 			return nil, err
 		}
-	}
-	for range turns {
-		r.Step(time.Since(begun) / time.Duration(len(turns)))
 	}
 	return outs, nil
 }

@@ -69,6 +69,9 @@ func (k *keptRunning) Look() paired.Reading {
 func (k *keptRunning) Run(ctx context.Context, turns []paired.Turn) iter.Seq2[paired.Outcome, error] {
 	return func(yield func(paired.Outcome, error) bool) {
 		k.lab.Progress.Done, k.lab.Progress.Total = turns[0].Done, turns[0].Of
+		if k.cfg.Sequential() && k.profile == nil { // The rule asks for one block at a time, so the total is unknown.
+			k.lab.Progress.Total = 0
+		}
 		var runs []benchmark.Run
 		for _, t := range turns {
 			k.lab.Work.Next++

@@ -109,8 +109,8 @@ func (c *execution) profiles(ctx context.Context, main *paired.Ledger,
 	if _, ok := c.benchmark.(*benchmark.Macro); ok {
 		rule.Sequential = &gate.Sequential{PerStart: AttributeBlocks, Patience: AttributeBlocks}
 	}
-	run := &paired.Comparison{Plan: paired.Plan{Rule: rule}, Limits: c.cfg.Limits, Ledger: led, Judge: countBlocksOnly,
-		Environment: profiled.environment()}
+	run := &paired.Comparison{Plan: paired.Plan{Rule: rule}, Limits: c.cfg.Limits, Ledger: led,
+		Judge: withTimeLeft(countBlocksOnly, c.lab.Progress.Forecast), Environment: profiled.environment()}
 	end, err := run.Run(ctx)
 	switch {
 	case err != nil && ctx.Err() != nil:

@@ -86,7 +86,8 @@ func (c *session) identical(why string) (*conclusion.Verdict, error) {
 
 // runBlocks measures blocks of runs until the comparison ends.
 func (c *session) runBlocks(ctx context.Context, led *paired.Ledger, env paired.Environment) (paired.End, error) {
-	run := &paired.Comparison{Plan: c.cfg.plan, Limits: c.cfg.Limits, Ledger: led, Environment: env, Judge: c.cfg.Judge}
+	run := &paired.Comparison{Plan: c.cfg.plan, Limits: c.cfg.Limits, Ledger: led, Environment: env,
+		Judge: withTimeLeft(c.cfg.Judge, c.lab.Progress.Forecast)}
 	return run.Run(ctx)
 }
 

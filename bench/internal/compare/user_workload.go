@@ -109,7 +109,7 @@ func (s *sequence) Run(ctx context.Context, turns []paired.Turn) iter.Seq2[paire
 		for _, t := range turns {
 			r, side, began := s.lab.Progress, t.Side, time.Now()
 			r.Done, r.Total = benchmark.RunsPerBlock*t.Done+t.Place-1, benchmark.RunsPerBlock*t.Of
-			if s.load.Sequential { // The rule asks for one block at a time, so the time left is unknown.
+			if s.load.Sequential { // The rule asks for one block at a time, so the total is unknown.
 				r.Total = 0
 			}
 			if t.Place == 1 {
@@ -122,7 +122,6 @@ func (s *sequence) Run(ctx context.Context, turns []paired.Turn) iter.Seq2[paire
 			s.lab.Work.Next++
 			out.Program, out.Dir = s.labels[t.Side], fmt.Sprintf("%06d", s.lab.Work.Next)
 			out.Began, out.Seconds = began, time.Since(began).Seconds()
-			r.Step(time.Since(began))
 			if !yield(out, err) || err != nil {
 				return
 			}

@@ -27,6 +27,8 @@ type progress struct {
 	width    int           // width of the current terminal line
 	last     time.Time     // time of the last line, unless on a terminal
 	where    string        // step name and phase that the last JSON line reported
+
+	earliestEnd, latestEnd time.Time // see Forecast; zero without a forecast
 }
 
 // progressEvent is one JSON line of progress.
@@ -38,6 +40,10 @@ type progressEvent struct {
 	Text    string  `json:"text,omitempty"`
 	Elapsed float64 `json:"elapsed_s"`
 	Left    float64 `json:"left_s,omitempty"` // estimated time left in the run; omitted until a step is done
+	// LeftMin is set if the run may end early. Left is then the time until the latest end.
+	LeftMin float64 `json:"left_min_s,omitempty"`
+
+	open bool // the times come from a forecast
 }
 
 const (
@@ -61,6 +67,11 @@ func (r *progress) Say(name, phase, text string) {
 	elapsed := now.Sub(r.started)
 	n := progressEvent{Step: r.Done + 1, Of: r.Total, Name: name, Phase: phase, Text: text,
 		Elapsed: math.Round(elapsed.Seconds()), Left: math.Round(r.left().Seconds())}
+	if !r.latestEnd.IsZero() {
+		n.open = true
+		n.LeftMin = max(0, math.Floor(r.earliestEnd.Sub(now).Seconds()))
+		n.Left = max(0, math.Ceil(r.latestEnd.Sub(now).Seconds()))
+	}
 	if r.terminal {
 		r.draw(n.line())
 		return
@@ -93,8 +104,14 @@ func (n *progressEvent) line() string {
 	if n.Text != "" {
 		line += ", " + n.Text
 	}
-	if n.Left > 0 {
-		line += fmt.Sprintf(", about %s left", time.Duration(n.Left)*time.Second)
+	switch left := time.Duration(n.Left) * time.Second; {
+	case left == 0:
+	case !n.open:
+		line += fmt.Sprintf(", about %s left", left)
+	case n.LeftMin == 0:
+		line += fmt.Sprintf(", up to %s left", left)
+	default:
+		line += fmt.Sprintf(", %s to %s left", time.Duration(n.LeftMin)*time.Second, left)
 	}
 	const widest = 110
 	if runes := []rune(line); len(runes) > widest {
@@ -112,6 +129,19 @@ func (r *progress) Step(took time.Duration) {
 
 // Skip records a step that an earlier invocation finished.
 func (r *progress) Skip() { r.Done++ }
+
+// Forecast states the least and the most time that remains from now, for a run whose number of steps is open. The
+// forecast replaces the estimate from the finished steps. If most is 0, the forecast is removed.
+func (r *progress) Forecast(least, most time.Duration) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if most == 0 {
+		r.earliestEnd, r.latestEnd = time.Time{}, time.Time{}
+		return
+	}
+	now := time.Now()
+	r.earliestEnd, r.latestEnd = now.Add(least), now.Add(most)
+}
 
 // left estimates the remaining time from the mean duration of the finished steps.
 func (r *progress) left() time.Duration {

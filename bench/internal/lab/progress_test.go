@@ -85,3 +85,32 @@ func TestProgressIsJSONByDefault(t *testing.T) {
 		}
 	})
 }
+
+// A forecast counts down, and replaces the estimate from the steps until it is removed.
+func TestProgressWithAForecast(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var text, lines strings.Builder
+		both := []*progress{NewProgress(&Options{Err: &text, PlainProgress: true}, 0),
+			NewProgress(&Options{Err: &lines}, 0)}
+		for _, r := range both {
+			r.Forecast(time.Minute, 5*time.Minute)
+		}
+		for block := range 3 {
+			time.Sleep(40 * time.Second)
+			for _, r := range both {
+				if block == 2 {
+					r.Forecast(0, 0)
+				}
+				r.Say("block", "measure", "")
+			}
+		}
+		const wantText = "   40s  block: measure, 20s to 4m20s left\n 1m20s  block: measure, up to 3m40s left\n" +
+			"  2m0s  block: measure\n"
+		if text.String() != wantText {
+			t.Errorf("got %q, want %q", &text, wantText)
+		}
+		if want := `"elapsed_s":40,"left_s":260,"left_min_s":20}`; !strings.Contains(lines.String(), want) {
+			t.Errorf("got %s, want a line that ends with %s", &lines, want)
+		}
+	})
+}
