@@ -133,7 +133,7 @@ func BisectStep(ctx context.Context, opt Options, cfg BisectConfig) (Judged, err
 // Finished blocks are saved in a ledger file, so an identical call resumes an interrupted comparison. Errors:
 // ErrUsage, ErrBusy, ErrNoSpace, ErrStart, *Fault, *Interrupted, and the errors of bench/build and bench/paired.
 func Compare(ctx context.Context, opt Options, cfg CompareConfig) (_ *Verdict, err error) {
-	return compare.Run(ctx, opt, compare.Comparison{Request: cfg})
+	return compare.Run(ctx, opt, compare.Comparison{Request: cfg, FindScenario: experiments.FindScenario})
 }
 
 // CountTrials groups the gate's trials by benchmark, deciding metric, injected regression, workload, CPU steal limit

@@ -11,6 +11,8 @@
 //	running and logging the blocks       paired
 //	the workload of one run              internal/benchmark/compare_brokers_phases.go
 //	the workload of --micro              micro (one broker instead of three)
+//	the workload of --experiment         internal/benchmark/compare_scenario.go
+//	the time left                        internal/compare/time_left.go
 //	the thresholds of all timed forms    internal/anybroker/thresholds.go
 //	PASS or FAIL, by default             gate/verdict_timing_default.go
 //	PASS or FAIL, --long and --micro     gate/verdict_timing_long.go

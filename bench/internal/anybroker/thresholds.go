@@ -14,6 +14,8 @@ const (
 	// SustainedTail is the p99 while the brokers reclaim space. A window has only a few offloads, whose syncs vary
 	// widely, so its thresholds are wide. A wait for background I/O multiplies this p99.
 	SustainedTail
+	// Cost is any other figure that is better if it is lower, such as the bytes that a disk writes.
+	Cost
 )
 
 // Form says how precisely a comparison can measure.
@@ -39,6 +41,7 @@ var thresholds = [...][3]struct{ effect, bound float64 }{
 	Median:              {{0.05, 0.10}, {0.05, 0.10}, {0.05, 0.10}},
 	Tail:                {{0.20, 0.50}, {0.10, 0.25}, {0.10, 0.25}},
 	SustainedTail:       {{0.50, 1.00}, {0.50, 1.00}, {0.50, 1.00}},
+	Cost:                {{0.05, 0.10}, {0.05, 0.10}, {0.05, 0.10}},
 }
 
 // percentiles holds gate.Metric.Percentile for the kinds that have one.

@@ -69,6 +69,10 @@ type Request struct {
 	// Long selects long runs on fresh brokers, with narrower thresholds. Looks and Nulls imply it. By default, the
 	// brokers keep running for many short runs, whose window is 500 ms, until the verdict is clear.
 	Long bool
+	// Scenario, if set, replaces the benchmark with one configuration of an experiment. Metric must then name a figure
+	// of that experiment, and Window is its ExperimentConfig.Duration. No profiles are taken, and the other options
+	// that describe a load are not allowed.
+	Scenario lab.Scenario
 }
 
 // Comparison is a Request plus the options that are not exposed to users.
@@ -82,6 +86,9 @@ type Comparison struct {
 	// Effort doubles the least and the most measurements of the default comparison this many times.
 	Effort int
 
+	// FindScenario resolves Request.Scenario. It is experiments.FindScenario, whose tests depend on this package.
+	FindScenario func(lab.Scenario, time.Duration, *lab.Options) (*lab.Experiment, error)
+
 	// Tests set these fields to override the package to build, the benchmark and the decision rule.
 	Package   string
 	Benchmark func(*lab.Lab) benchmark.Benchmark
@@ -92,6 +99,8 @@ type Comparison struct {
 	plan        paired.Plan
 	belowBudget bool     // the base commit does not support the phase that exceeds the WAL budget
 	outputs     []string // directories that the lab writes to
+
+	experiment *lab.Experiment // has only the configuration of Request.Scenario; nil without a scenario
 }
 
 // Fault reports that a comparison failed because of a bug in one of the commits or in the benchmark harness. It wraps
@@ -183,6 +192,9 @@ func ReadSettings(file string) (string, error) {
 
 // rule returns the benchmark's decision rule, restricted to the requested metric and block counts. Error: ErrUsage.
 func (c *Comparison) rule() (gate.Rule, error) {
+	if c.experiment != nil {
+		return c.restrict(c.scenarioRule())
+	}
 	if c.Sequential() {
 		block := benchmark.DefaultBlock + 2*(c.Window-benchmark.DefaultWindow)
 		r := gate.SequentialRule(c.Benchmark(nil).Metrics(), block.Seconds(), true)
@@ -251,17 +263,13 @@ func Run(ctx context.Context, opt lab.Options, cfg Comparison) (_ *conclusion.Ve
 			return nil, err
 		}
 	}
-	switch {
-	case cfg.Clusters == nil && (opt.Agents.Count > 0 || opt.CheckOnly):
-		return nil, fmt.Errorf("%w: agents need running clusters (--a, --b) or images (--a-image, --b-image), because "+
-			"the brokers of --base listen only on this machine", process.ErrUsage)
-	case opt.Disk.IsZero():
-	case cfg.Clusters != nil:
-		return nil, fmt.Errorf("%w: --disk applies only to brokers that dyno starts, not to running clusters",
-			process.ErrUsage)
-	case cfg.Micro:
-		return nil, fmt.Errorf("%w: --disk gives brokers their disks, but --micro starts none: omit --micro",
-			process.ErrUsage)
+	if !cfg.Scenario.IsZero() {
+		if err := cfg.prepareScenario(&opt); err != nil {
+			return nil, err
+		}
+	}
+	if err := cfg.checkOptions(&opt); err != nil {
+		return nil, err
 	}
 	if cfg.Clusters != nil {
 		return runClusters(ctx, opt, &cfg)
@@ -308,6 +316,23 @@ func Run(ctx context.Context, opt lab.Options, cfg Comparison) (_ *conclusion.Ve
 	return c.measure(ctx)
 }
 
+// checkOptions returns ErrUsage if the lab's options do not apply to this kind of comparison.
+func (c *Comparison) checkOptions(opt *lab.Options) error {
+	switch {
+	case c.Clusters == nil && (opt.Agents.Count > 0 || opt.CheckOnly):
+		return fmt.Errorf("%w: agents need running clusters (--a, --b) or images (--a-image, --b-image), because "+
+			"the brokers of --base listen only on this machine", process.ErrUsage)
+	case opt.Disk.IsZero():
+	case c.Clusters != nil:
+		return fmt.Errorf("%w: --disk applies only to brokers that dyno starts, not to running clusters",
+			process.ErrUsage)
+	case c.Micro:
+		return fmt.Errorf("%w: --disk gives brokers their disks, but --micro starts none: omit --micro",
+			process.ErrUsage)
+	}
+	return nil
+}
+
 // setOutputs tells findCommits where the result goes. Earlier results are not uncommitted changes, and a recorded
 // result must name commits that other people can check out.
 func (c *Comparison) setOutputs(opt lab.Options) {
@@ -341,8 +366,13 @@ func sourceOf(head build.Commit) record.Commit {
 
 // announcement says how long a comparison of two commits of dyno takes, if that is known before the first block.
 func (c *Comparison) announcement(opt *lab.Options) string {
+	const later = "the progress gives the time left after the first block"
+	if rule := &c.plan.Rule; c.experiment != nil {
+		return fmt.Sprintf("a verdict takes at least %d runs of %s, and %d more if a slowdown has to be confirmed; %s",
+			2*rule.Slots(rule.Looks[0]), c.experiment.Cells[0].Arm, 2*rule.Confirm, later)
+	}
 	if !opt.Disk.IsZero() {
-		return "the duration depends on the limits of the disks: the progress gives the time left after the first block"
+		return "the duration depends on the limits of the disks: " + later
 	}
 	return "once both commits are built, " + c.estimate(c.minutes)
 }
@@ -393,6 +423,9 @@ func (c *Comparison) defaultBenchmark(l *lab.Lab) benchmark.Benchmark {
 // diskNeed returns the peak disk usage of the concurrent runs and their binaries.
 func (c *Comparison) diskNeed() int64 {
 	const programs, microRun = 512 << 20, 384 << 20
+	if c.experiment != nil {
+		return programs + c.experiment.DiskNeed
+	}
 	if c.Micro {
 		return programs + benchmark.RunsPerBlock*microRun
 	}

@@ -59,13 +59,21 @@ func Experiments() []string {
 // Purpose returns the one-line description of the named experiment.
 func Purpose(name string) string { return experiments[name].purpose }
 
+// checkName returns ErrUsage unless an experiment has the name.
+func checkName(name string) error {
+	if _, ok := experiments[name]; !ok {
+		return fmt.Errorf("%w: unknown experiment %q; choose one of %s", process.ErrUsage, name,
+			strings.Join(Experiments(), ", "))
+	}
+	return nil
+}
+
 // Run runs all configurations of the named experiment in interleaved order, and writes a result. It resumes an
 // interrupted run that had the same options. It blocks until all processes that it started have exited. A missed
 // performance target is not an error. Errors: ErrUsage, ErrBusy, ErrNoSpace, ErrStart, ErrViolation.
 func Run(ctx context.Context, name string, opt lab.Options, cfg lab.ExperimentConfig) (_ *record.Run, err error) {
-	if _, ok := experiments[name]; !ok {
-		return nil, fmt.Errorf("%w: unknown experiment %q; choose one of %s", process.ErrUsage, name,
-			strings.Join(Experiments(), ", "))
+	if err := checkName(name); err != nil {
+		return nil, err
 	}
 	if cfg.Repetitions < 0 || cfg.Repetitions > lab.RepetitionsMax {
 		return nil, fmt.Errorf("%w: cannot run %d repetitions: want 1 to %d", process.ErrUsage, cfg.Repetitions,

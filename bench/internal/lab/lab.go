@@ -95,6 +95,9 @@ type Lab struct {
 	Prioritized atomic.Bool // whether a load generator ran at raised priority
 	started     time.Time
 
+	// Started, if set, is called with each cluster that a Trial has started. An error stops that cluster.
+	Started func(*process.Cluster) error
+
 	cautionsMu sync.Mutex // guards Cautions, because loads may run concurrently
 	Cautions   []string   // appended to by Caution and CautionOnce
 	last       []string   // warnings that are listed last and do not count towards cautionsMax

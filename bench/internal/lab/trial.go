@@ -74,7 +74,14 @@ func (t *Trial) Start(ctx context.Context) (*process.Cluster, error) {
 	if err := t.Lab.Disks.mountCluster(t.Dir, t.Nodes, t.Up); err != nil {
 		return nil, err
 	}
-	return process.StartCluster(ctx, t.Dyno, t.Nodes, t.Dir, t.Up...)
+	c, err := process.StartCluster(ctx, t.Dyno, t.Nodes, t.Dir, t.Up...)
+	if err != nil || t.Lab.Started == nil {
+		return c, err
+	}
+	if err := t.Lab.Started(c); err != nil {
+		return nil, errors.Join(err, c.Stop())
+	}
+	return c, nil
 }
 
 // Run starts the brokers, applies the load and stops them. It returns after all brokers have exited.

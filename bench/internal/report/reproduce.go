@@ -108,6 +108,7 @@ func producers(run *record.Run) string {
 // comparisonConfig contains the parts of a comparison's configuration that do not map directly to flags.
 type comparisonConfig struct {
 	Base, Head, Lane, Mutant, Settings string
+	Experiment                         string
 	Rule                               struct {
 		Metrics    []struct{ Name string }
 		Looks      []int
@@ -131,17 +132,18 @@ func repeatComparison(run *record.Run) (lines []string) {
 		return nil // The configuration has an unknown format; do not print a wrong command.
 	}
 	line := "bin/dyno compare"
-	if !c.Rule.ByNoise && c.Rule.Sequential == nil && (len(c.Rule.Looks) > 1 || c.Rule.Nulls > 0) {
+	fixedLooks := !c.Rule.ByNoise && c.Rule.Sequential == nil && (len(c.Rule.Looks) > 1 || c.Rule.Nulls > 0)
+	if fixedLooks && c.Experiment == "" {
 		line = "bin/dyno gate --lane t" // Every version of dyno accepts this form.
 	}
-	line += flags(run.Config, "base", "head")
+	line += flags(run.Config, "base", "head", "experiment", "only", "duration=duration_s")
 	if c.Lane == "micro" {
 		line += " --micro"
 	}
 	if len(c.Rule.Looks) == 1 && !c.Rule.ByNoise {
 		line += fmt.Sprintf(" --blocks %d", c.Rule.Looks[0])
 	}
-	if c.Long {
+	if c.Long && c.Experiment == "" {
 		line += " --long"
 	}
 	if len(c.Rule.Metrics) == 1 {
