@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"dyno/bench/build"
 	"dyno/bench/counters"
@@ -37,10 +38,15 @@ type Config struct {
 	Metric string // the metric to bisect on; default: the first metric that regressed in Head
 	Micro  bool   // use the single-process microbenchmark instead of brokers
 	Config string // file with broker settings, as in compare.Request; implies byTime
-	Blocks int    // initial number of blocks of long runs; 0 selects the default comparison, or 12 with Micro
+	Blocks int    // initial number of blocks of long runs; 0 selects the default comparison; see setBlocks
 	Limits paired.Limits
 	// Project is the file that describes a broker other than dyno, as in compare.Request. It implies byTime.
 	Project string
+	// Scenario is a configuration of an experiment that replaces the benchmark, as in compare.Request. Metric must then
+	// name a figure of the experiment. It implies byTime, and so does a limited disk in the lab's options.
+	Scenario lab.Scenario
+	// Window is the measurement window, as in compare.Request. It implies byTime.
+	Window time.Duration
 
 	pkg    string                 // the package to build; tests replace it
 	judges map[string]commitJudge // the function that judges a commit, by check; tests replace these functions
@@ -82,10 +88,11 @@ type bisection struct {
 
 func newBisection(ctx context.Context, opt *lab.Options, cfg *Config) (_ *bisection, err error) {
 	cfg.Repo, cfg.Head, cfg.pkg = cmp.Or(cfg.Repo, "."), cmp.Or(cfg.Head, "HEAD"), cmp.Or(cfg.pkg, "./cmd/dyno")
-	if cfg.Micro {
-		cfg.Blocks = cmp.Or(cfg.Blocks, gate.Default().Looks[0])
-	}
+	cfg.setBlocks()
 	opt.SetDefaults()
+	if err := cfg.requireTime(opt); err != nil {
+		return nil, err
+	}
 	switch {
 	case cfg.Base == "":
 		return nil, fmt.Errorf("%w: no base commit: name a commit that was good with --base REV", process.ErrUsage)
@@ -123,6 +130,36 @@ func newBisection(ctx context.Context, opt *lab.Options, cfg *Config) (_ *bisect
 	b := &bisection{cfg: cfg, opt: opt}
 	b.repo, b.base, b.head, err = build.Find(ctx, cfg.Repo, cfg.Base, cfg.Head)
 	return b, err
+}
+
+// setBlocks fills in Blocks for the benchmarks that always take a fixed number of blocks.
+func (cfg *Config) setBlocks() {
+	if cfg.Micro {
+		cfg.Blocks = cmp.Or(cfg.Blocks, gate.Default().Looks[0])
+	} else if !cfg.Scenario.IsZero() {
+		cfg.Blocks = cmp.Or(cfg.Blocks, benchmark.ScenarioBlocks)
+	}
+}
+
+// requireTime selects byTime if the search has an option that the other checks would ignore. Error: ErrUsage.
+func (cfg *Config) requireTime(opt *lab.Options) error {
+	var flag string
+	switch {
+	case !cfg.Scenario.IsZero():
+		flag = "--experiment"
+	case !opt.Disk.IsZero():
+		flag = "--disk"
+	case cfg.Window != 0:
+		flag = "--window"
+	default:
+		return nil
+	}
+	cfg.Lane = cmp.Or(cfg.Lane, byTime)
+	if cfg.Lane == byCounters || cfg.Lane == byLatency {
+		return fmt.Errorf("%w: %s applies only to brokers that run in real time: use --check time", process.ErrUsage,
+			flag)
+	}
+	return nil
 }
 
 // judge decides whether a commit is good or bad, using either the counters or the benchmark. As long as the verdict is

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"dyno/bench/build"
 	"dyno/bench/gate"
@@ -295,5 +296,43 @@ func TestALossOfThroughputIsRelativeToBase(t *testing.T) {
 	if j := goodIfRuledOut(Judged{Answer: Unclear, Metric: "speed"}, v, 4); j.Text !=
 		"speed 500 to 450 x; at worst -20 %" {
 		t.Error(j.Text)
+	}
+}
+
+// The counters and the latency check would ignore a scenario, a limited disk and a window.
+func TestRealTimeOptionsSelectTheBenchmark(t *testing.T) {
+	repo := slowRepo(t, 5)
+	for flag, set := range map[string]func(*lab.Options, *Config){
+		"--experiment": func(_ *lab.Options, cfg *Config) { cfg.Scenario.Experiment = "disk" },
+		"--disk":       func(opt *lab.Options, _ *Config) { opt.Disk.IOPS = 3000 },
+		"--window":     func(_ *lab.Options, cfg *Config) { cfg.Window = time.Minute },
+	} {
+		opt, cfg := toyBisect(t, repo, nil)
+		set(&opt, &cfg)
+		cfg.judges[byCounters] = always(Judged{}, errors.New("the counters were asked"))
+		cfg.judges[byTime] = always(Judged{Answer: Bad}, nil)
+		if j, err := Step(t.Context(), opt, cfg); err != nil || j.Answer != Bad {
+			t.Errorf("%s: got %+v, %v, want the verdict of the benchmark", flag, j, err)
+		}
+		cfg.Lane = byLatency
+		if _, err := Step(t.Context(), opt, cfg); !errors.Is(err, process.ErrUsage) ||
+			!strings.Contains(err.Error(), flag) {
+			t.Errorf("%s with the latency check: got %v, want a usage error that names the flag", flag, err)
+		}
+	}
+}
+
+// The scenario, its window and the metric reach the comparison, which validates them before it builds a commit.
+func TestScenarioReachesTheComparison(t *testing.T) {
+	repo := slowRepo(t, 5)
+	for want, window := range map[string]time.Duration{
+		"want at least 10s": time.Second, "figures of experiment sustained": 0,
+	} {
+		cfg := Config{Repo: repo.Dir, Base: "c0", Head: "c8", Metric: "cost", Window: window,
+			Scenario: lab.Scenario{Experiment: "sustained", Only: "low-rate"}}
+		_, err := Run(t.Context(), labtest.FakeLab(t, labtest.FakeGood), cfg)
+		if !errors.Is(err, process.ErrUsage) || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want a usage error with %q", err, want)
+		}
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"dyno/bench/internal/benchmark"
 	"dyno/bench/internal/compare"
 	"dyno/bench/internal/conclusion"
+	"dyno/bench/internal/experiments"
 	"dyno/bench/internal/lab"
 	"dyno/bench/internal/simtime"
 )
@@ -27,19 +28,21 @@ func judgeByTime(ctx context.Context, b *bisection, c build.Commit, metric strin
 	v, err := compare.Run(ctx, *b.opt, compare.Comparison{Request: compare.Request{Repo: b.cfg.Repo, Base: b.base.Hash,
 		Head: c.Hash, Micro: b.cfg.Micro, Project: b.cfg.Project,
 		Config: b.cfg.Config, Metric: metric, Looks: looks, Limits: b.cfg.Limits,
-		Attribute: compare.AttributeNever}, Effort: effort})
+		Scenario: b.cfg.Scenario, Window: b.cfg.Window, Attribute: compare.AttributeNever},
+		Effort: effort, FindScenario: experiments.FindScenario})
 	if err != nil {
 		return Judged{}, err
 	}
 	j := judgedTime(v, metric, b.loss, effort)
-	if b.cfg.Project != "" {
+	if b.cfg.Project != "" || !b.cfg.Scenario.IsZero() {
 		j = goodIfRuledOut(j, v, b.loss)
 	}
 	return j, nil
 }
 
 // goodIfRuledOut changes Unclear to Good if the commit is confidently less than half as much worse as the head commit.
-// Another broker is noisier than dyno's own benchmarks, and may never be measured precisely enough for a PASS.
+// Another broker or a scenario is noisier than dyno's own benchmarks, and may never be measured precisely enough for a
+// PASS.
 func goodIfRuledOut(j Judged, v *conclusion.Verdict, loss float64) Judged {
 	if f, by, ok := v.Found(j.Metric); ok && j.Answer == Unclear && f.Upper < loss/2 &&
 		v.Decision.Tails.Text(gate.Inconclusive) == "" {
