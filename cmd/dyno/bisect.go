@@ -30,6 +30,11 @@ Each step halves the range, so 100 commits need about seven steps. The working t
 that does not build is skipped. An inconclusive comparison is repeated up to two times, each time with twice the runs.
 In the repository of another broker or proxy, the search compares speed as dyno.yaml describes; see dyno init --help.
 
+With --disk or --experiment, the search only runs dyno compare. With --experiment, one configuration of dyno experiment
+is the load, and --metric names one of its figures. A step then takes 18 runs of that scenario, or 30 if the commit is
+bad. The load and the disks come from the running dyno, so the commits may be older than the experiment. A commit whose
+brokers cannot run the scenario is skipped.
+
 The command prints each step, and finally the first bad commit.
 Exit codes: 0 one commit was found, 125 several candidates remain or head is not measurably worse,
 64 usage error or could not run.
@@ -41,6 +46,9 @@ const bisectExamples = `  dyno bisect --base v1.2 --head main
   dyno bisect --base v1.2 --check counters --metric three/produce/fsyncs
   dyno bisect --base v1.2 --metric keyed.end-to-end.p99
   dyno bisect --base v1.2 --micro --metric produce_cpu
+  dyno bisect --base v1.2 --experiment sustained --only low-rate --duration 30s --metric write_amplification
+  sudo dyno bisect --base v1.2 --experiment disk --only ingest-1/dyno-75 --disk 20MB/s,queue --metric response_p99
+  sudo dyno bisect --base v1.2 --disk 20MB/s --metric sustained_p99_ms
   git bisect start main v1.2 && git bisect run bin/dyno bisect --step --base v1.2 --metric records_per_s`
 
 // newBisectCommand returns `dyno bisect`.
@@ -55,7 +63,7 @@ func newBisectCommand() *cobra.Command {
 		Example: bisectExamples,
 		Args:    onlyFlags,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			err := cmp.Or(noZeros(cmd, "blocks"), checkLimits(cmd))
+			err := cmp.Or(noZeros(cmd, "blocks", "window"), checkLimits(cmd))
 			if err == nil {
 				err = labOptions(cmd, &opt)
 			}
@@ -79,9 +87,13 @@ func newBisectCommand() *cobra.Command {
 	addCheckFlag(cmd, &cfg.Lane, "check to run (default each in turn)", "counters", "latency", "time")
 	f.StringVar(&cfg.Metric, "metric", "", "counter or metric to track (default the first that is worse in --head)")
 	f.IntVar(&cfg.Blocks, "blocks", 0,
-		"initial number of blocks of four long runs per commit (default short runs until it is clear, 12 with --micro)")
+		"initial number of blocks of four long runs per commit (default short runs until it is clear, "+
+			"12 with --micro, 9 with --experiment)")
 	f.BoolVar(&cfg.Micro, "micro", false, "compare the CPU time of microbenchmarks, without brokers")
 	addConfigFlag(cmd, &cfg.Config)
+	addWindowFlag(cmd, &cfg.Window)
+	addScenarioFlags(cmd, &cfg.Scenario.Experiment, &cfg.Scenario.Only)
+	addDiskFlag(cmd, &opt)
 	f.BoolVar(&step, "step", false, "test only --head, with the exit codes of git bisect run")
 	addLimitFlags(cmd, &cfg.Limits)
 	addLabFlags(cmd, &opt)

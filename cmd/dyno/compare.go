@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"dyno/bench"
 	"dyno/bench/gate"
@@ -32,6 +33,9 @@ resumes. For the commits of another broker or proxy, see dyno init --help.
   --long      5 %                    13 to 30 minutes  8 GiB
   --micro     5 %, only of CPU time  3 to 7 minutes    2 GiB
 
+A scenario (--experiment, --only, --metric): one configuration of dyno experiment is the load, and one of its figures
+decides. A verdict takes 18 or 36 runs of the scenario, and 12 more to confirm a regression. It names no functions.
+
 Two running clusters (--a and --b, docs/compare-clusters.md): is B slower than A? The command lists their unequal
 settings, creates a topic on each, loads each until it is steady, measures with A against A as a control, and deletes
 the topics. The clusters may be live, so the load needs a rate or --saturate.
@@ -46,6 +50,8 @@ const compareExamples = `  dyno compare --base main                       # the 
   dyno compare --base v1.2 --head v1.3 --blocks 24
   dyno compare --base main --workload shop.yaml  # under your own load
   sudo dyno compare --base main --disk cloud     # each broker on a disk with 125MB/s,3000iops,2ms
+  dyno compare --base v1.2 --experiment sustained --only low-rate --duration 30s --metric write_amplification
+  sudo dyno compare --base v1.2 --experiment disk --only ingest-1/dyno-75 --disk 20MB/s,queue --metric response_p99
   dyno compare --a old:9092 --b new:9092 --workload shop.yaml --rate 3x
   dyno compare --a-config old.properties --b-config new.properties --saturate
   dyno compare --a host:9092 --switch ./set-flush.sh --rate 20000
@@ -108,6 +114,7 @@ func newCompareCommand() *cobra.Command {
 	cmd.Flags().IntVar(&fl.blocks, "blocks", 0,
 		"fixed number of blocks, four long runs each; more detect smaller changes (default depends on the noise)")
 	addCompareFlags(cmd, &fl)
+	addScenarioFlags(cmd, &fl.cfg.Scenario.Experiment, &fl.cfg.Scenario.Only)
 	clusters.add(cmd)
 	fl.agents.add(cmd)
 	removeStaleOutputFirst(cmd, func() error { return fl.removeVerdictIf(!fl.agents.kubernetes) })
@@ -134,8 +141,7 @@ func addCompareFlags(cmd *cobra.Command, fl *compareFlags) {
 	f.BoolVar(&fl.cfg.Micro, "micro", false,
 		"measure the CPU time of microbenchmarks, without brokers: faster and less noisy")
 	addLongFlag(cmd, &fl.cfg.Long)
-	f.DurationVar(&fl.cfg.Window, "window", 0,
-		"measurement window of a fixed-rate run (default 500ms, or 4s with --long)")
+	addWindowFlag(cmd, &fl.cfg.Window)
 	f.DurationVar(&fl.cfg.Warmup, "warmup", 0, "warm-up after the brokers start (default 1s to 3s)")
 	addConfigFlag(cmd, &fl.cfg.Config)
 	f.Uint64Var(&fl.cfg.Seed, "seed", 0, "seed for the order of the runs (default random, and printed)")
@@ -155,6 +161,16 @@ func addCompareFlags(cmd *cobra.Command, fl *compareFlags) {
 	addLabFlags(cmd, &fl.opt)
 }
 
+// addScenarioFlags adds the flags that make a scenario of an experiment the load. The command must have the flag
+// --window, whose alias --duration is the name that dyno experiment uses.
+func addScenarioFlags(cmd *cobra.Command, experiment, only *string) {
+	f := cmd.Flags()
+	f.StringVar(experiment, "experiment", "",
+		"use a scenario of this experiment as the load; needs --metric with one of its figures")
+	f.StringVar(only, "only", "", "with --experiment: the configuration to run, such as low-rate or ingest-1/dyno-75")
+	f.Lookup("window").Usage += "; with --experiment, the length of each load"
+}
+
 // addRenamedFlag adds a boolean flag, and a hidden flag with its old name that sets the same variable.
 func addRenamedFlag(cmd *cobra.Command, to *bool, name, old, usage string) {
 	cmd.Flags().BoolVar(to, name, false, usage+" [or --"+old+"]")
@@ -164,6 +180,11 @@ func addRenamedFlag(cmd *cobra.Command, to *bool, name, old, usage string) {
 
 func addLongFlag(cmd *cobra.Command, long *bool) {
 	cmd.Flags().BoolVar(long, "long", false, "use long runs and narrower thresholds, to find smaller regressions")
+}
+
+func addWindowFlag(cmd *cobra.Command, window *time.Duration) {
+	cmd.Flags().DurationVar(window, "window", 0,
+		"measurement window of a fixed-rate run (default 500ms, or 4s in long runs)")
 }
 
 func addConfigFlag(cmd *cobra.Command, file *string) {

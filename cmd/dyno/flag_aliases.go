@@ -14,7 +14,7 @@ var flagAliases = []struct{ flag, aliases, commands string }{
 	// One name works in all commands.
 	{"rf", "replication-factor", "load,compare,maxrate,topic create"},
 	{"replication-factor", "rf", "restore"},
-	{"window", "duration", "bench,compare,gate"},
+	{"window", "duration", "bench,compare,gate,bisect"},
 	{"results", "out", "bench,compare,maxrate,experiment,bisect,history,trials"},
 
 	// These flags have another meaning in other commands. Each alias has only one meaning.

@@ -40,6 +40,7 @@ var flagGroups = map[string][]helpGroup{
 	},
 	"dyno compare": {
 		{"Two commits", "base head project micro config disk attribute mutant allow-same-build"},
+		{"A scenario as the load of two commits", "experiment only"},
 		{"Two running clusters", "a b a-config b-config switch pause"},
 		{"Two images", "a-image b-image pod-template nodes share-machines"},
 		{"Load", "workload rate"},
