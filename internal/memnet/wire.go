@@ -108,6 +108,10 @@ func (w *wire) deliver() {
 		return
 	}
 	defer w.schedule()
+	// As in TCP, a connection that has a packet in a link's queue adds more only when that packet has arrived.
+	if len(w.chunks) > 0 && !w.losesFirst() && w.chunks[0].due.After(time.Now()) {
+		return
+	}
 	for now := time.Now(); len(w.chunks) > 0; w.since = now {
 		if w.losesFirst() {
 			if now.Sub(w.since) >= RetransmitTimeout {
