@@ -33,6 +33,8 @@ const (
 	futileSteps, doublingsMax = 10, 4
 	// These factors change the rate after a ping.
 	startGrowth, growth, decline = 1.15, 1.01, 0.9
+	// startDecline ends the quick growth. The rate has then grown for about three pings beyond the spare bandwidth.
+	startDecline = 1 / (startGrowth * startGrowth * startGrowth)
 	// restartAfter is the number of pings without a queue after which the rate grows quickly again.
 	restartAfter = 100
 	// The lowest rate is floorFactor times the rate at which any node receives new records, and at least rateMin. The
@@ -274,7 +276,13 @@ func (p *pacer) onPong(roundTrip, heartbeat time.Duration, direct bool) {
 }
 
 func (p *pacer) slowDown() {
-	if p.rate, p.calm = p.rate*decline, 0; p.rate > p.floor {
+	factor := decline
+	if p.calm > restartAfter {
+		factor = startDecline
+	}
+	p.rate *= factor
+	p.calm = 0
+	if p.rate > p.floor {
 		p.futile = 0
 	} else if p.futile++; p.futile == futileSteps {
 		p.futile, p.doublings = 0, min(p.doublings+1, doublingsMax)
