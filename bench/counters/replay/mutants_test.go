@@ -60,7 +60,7 @@ func TestMutants(t *testing.T) {
 func TestMutantsAreNamed(t *testing.T) {
 	for _, c := range []struct{ mutant, counter, want string }{
 		{"append-allocate", "three/produce/allocs", "mutant.Waste "},
-		{"two-syncs", "three/produce/fsyncs", "wal.flusher.datasync (from "},
+		{"two-syncs", "three/produce/fsyncs", "wal.flusher.mutantDatasync (from wal.flusher.datasync)"},
 	} {
 		var said strings.Builder
 		cmd := exec.CommandContext(t.Context(), os.Args[0])
