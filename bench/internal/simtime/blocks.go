@@ -103,7 +103,7 @@ func changedBlocks(before, after []sourceBlock, functions, values []string) (cha
 	return changed
 }
 
-// unpaired returns the blocks of the list that remain if each of the others removes one block with its key.
+// unpaired returns the multiset difference of two lists of blocks, which it compares by key.
 func unpaired(list, others []sourceBlock, key func(sourceBlock) string) (rest []sourceBlock) {
 	counts := map[string]int{}
 	for _, b := range others {

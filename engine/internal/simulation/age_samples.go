@@ -195,7 +195,7 @@ func (r *ageRun) measureRestarts(ctx context.Context, s *sample) error {
 	c.configure = func(cfg *engine.Config) {
 		scaled(cfg)
 		cfg.WAL.SortAfter, cfg.Limits.RetentionEvery, cfg.Scrub.Off = time.Hour, time.Hour, true
-		// These kinds always have dead space, whose trims would triple the cost of some starts and miss the others.
+		// Steady and Growing always have dead space. Its trims would run in only some starts, and triple their cost.
 		if r.cfg.Kind == aging.Steady || r.cfg.Kind == aging.Growing {
 			cfg.WAL.MoveEvery = time.Hour
 		}

@@ -16,7 +16,7 @@ import (
 
 func init() {
 	situations["wide-past-budget"] = situation{play: (*mixedLoad).spreadPastBudget, setUp: func(n *node, _ int) {
-		// A segment exceeds the most that one call should free.
+		// A segment is larger than the 1 MiB that package vfs frees in one call.
 		n.cfg.WAL = engine.WALConfig{SegmentBytes: 2 << 20, BudgetBytes: 8 << 20, TailBytes: 1 << 20}
 		n.cfg.Broker, n.cfg.Limits.EraseWithin = aging.BrokerConfigs(), eraseWithin
 	}}
