@@ -161,6 +161,9 @@ func TestOverloadHoldsNoElection(t *testing.T) {
 			r.pause(8 * time.Second)
 			slow := r.disk
 			slow.BytesPerSecond *= 0.4 // each frame then takes longer than an election timeout
+			// Late commits on all nodes show the overload. Without them, node 1 would rightly give up leading.
+			r.scaleDisks(0.4)
+			r.pause(6 * time.Second)
 			r.scaleDisks(4)
 			r.diskOf(1).SetLimits(slow)
 			r.pause(10 * time.Second)
