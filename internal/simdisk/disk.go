@@ -23,8 +23,8 @@ const (
 	opBytesMax = 256 << 10
 	// slack is how far the queue of one limit may be ahead of the queue of the other limit.
 	slack = 10 * time.Millisecond
-	// A commit of the journal writes journalBytes in journalOps operations.
-	journalBytes, journalOps = 12 << 10, 2
+	// A commit of the journal writes journalBytes in two operations. As on ext4, the second waits for the first.
+	journalBytes, journalOps = 20 << 10, 2
 )
 
 // Limits describe a disk. A rate of 0 is unlimited.
@@ -36,7 +36,7 @@ type Limits struct {
 	// DiscardBytesPerSecond is how fast the disk discards freed space. It serves nothing else meanwhile.
 	DiscardBytesPerSecond float64
 	CacheBytes            int64 // the size of the page cache
-	ReadAheadBytes        int64 // how far the page cache loads beyond a sequential read
+	ReadAheadBytes        int64 // the step in which the page cache loads beyond a sequential read
 }
 
 // Counters count the requests that have entered the queue.
@@ -117,7 +117,8 @@ func (d *Disk) journal() time.Time {
 		d.counters.WrittenBytes += journalBytes
 		d.counters.Writes += journalOps
 		d.journalBegins = later(time.Now(), later(d.bytesFree, d.opsFree))
-		d.journalEnds = d.enqueue(timeFor(journalBytes, d.limits.BytesPerSecond), journalOps)
+		written := d.enqueue(timeFor(journalBytes, d.limits.BytesPerSecond), journalOps)
+		d.journalEnds = written.Add(d.limits.OpTime)
 	}
 	return d.journalEnds
 }

@@ -59,7 +59,7 @@ func TestReadAhead(t *testing.T) {
 		stride int64
 		reads  int64
 	}{
-		{"sequential", false, piece, 14}, {"advised", true, piece, pieces},
+		{"sequential", false, piece, 10}, {"advised", true, piece, pieces},
 		{"scattered", false, 16 * piece, pieces + 1},
 	} {
 		synctest.Test(t, func(t *testing.T) {

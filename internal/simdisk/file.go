@@ -94,15 +94,15 @@ func (f *File[F]) Evict(off, n int64) {
 	f.uncache(pages(off, n))
 }
 
-// ReadAt reads through the page cache. A sequential read keeps at least half of the read-ahead loading.
+// ReadAt reads through the page cache. As in Linux, a sequential read keeps one or two steps of read-ahead loading.
 func (f *File[F]) ReadAt(p []byte, off int64) (int, error) {
 	size := f.size()
 	end := min(off+int64(len(p)), size)
 	awaitRead(f.begin(Read, func() time.Time {
 		done := f.load(off, end-off)
 		ahead := min(f.disk.limits.ReadAheadBytes, size-end)
-		if off == f.readEnd && !f.noReadAhead && f.missing(end, (ahead+1)/2) > 0 {
-			f.load(end, ahead)
+		if missing := f.missing(end, ahead); off == f.readEnd && !f.noReadAhead && missing > 0 {
+			f.load(end, min(2*ahead-min(missing, ahead), size-end))
 		}
 		f.readEnd = end
 		return done

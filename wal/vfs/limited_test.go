@@ -43,7 +43,7 @@ func TestLimited(t *testing.T) {
 			}
 		}
 		takes("a large write", 15*ms, 4, func() { check(f.WriteDirect(p, 0)) })
-		takes("a sync of new space", 7*ms, 2, func() { check(0, f.Datasync()) })
+		takes("a sync of new space", 12*ms, 2, func() { check(0, f.Datasync()) })
 		takes("a sync of old space", 6*ms, 1, func() { check(f.WriteAt(p[:10], 0)); check(0, f.Datasync()) })
 		takes("a read and a write", 25*ms, 8, func() {
 			var wg sync.WaitGroup
