@@ -251,7 +251,9 @@ func newSample(r Rule, e *Evidence) (*sample, error) {
 				values = append(values, run.Values[m.Name])
 			}
 		}
-		if slices.ContainsFunc(seen, func(v []float64) bool { return slices.Equal(v, values) }) {
+		// A block with only one measurement of each commit can equal another block by chance.
+		distinct := len(slices.Compact(slices.Sorted(slices.Values(values))))
+		if distinct != 2 && slices.ContainsFunc(seen, func(v []float64) bool { return slices.Equal(v, values) }) {
 			return nil, fmt.Errorf("%w: block %d has exactly the same measurements as an earlier block",
 				ErrEvidence, b.Number+1)
 		}

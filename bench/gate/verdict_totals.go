@@ -101,12 +101,25 @@ func (m Metric) limitHiccups(costs []float64) {
 	}
 	sorted := slices.Sorted(slices.Values(costs))
 	limit := sorted[len(sorted)-2]
+	if len(costs) > 2 && shareMeasurements(costs) {
+		limit = sorted[len(sorted)-3]
+	}
 	if m.Percentile <= 50 {
 		limit = 2 * sorted[len(sorted)/2]
 	}
 	for i := range costs {
 		costs[i] = min(costs[i], limit)
 	}
+}
+
+// shareMeasurements reports whether both runs of each block are one measurement.
+func shareMeasurements(costs []float64) bool {
+	for pair := range slices.Chunk(costs, 2) {
+		if pair[0] != pair[len(pair)-1] {
+			return false
+		}
+	}
+	return true
 }
 
 // typical estimates the trimmed mean of the blocks' log ratios. Its error is that of the winsorized values (Yuen).

@@ -135,6 +135,25 @@ func TestPercentilesIgnoreHiccups(t *testing.T) {
 	}
 }
 
+// If a commit's runs share one measurement, a hiccup appears twice, and two blocks can be equal by chance.
+func TestSharedMeasurements(t *testing.T) {
+	r := costRule()
+	r.Metrics[0].Percentile = 99
+	e := simulation{rule: r, noise: normal(0.01)}.start(1).evidence()
+	for n, b := range e.Blocks {
+		for i := range b.Runs {
+			value := 100 + float64((n+b.side(i))%3)
+			if &e.Blocks[n] == nth(e, false, 2) && b.side(i) == 1 {
+				value = 5000
+			}
+			b.Runs[i].Values = map[string]float64{r.Metrics[0].Name: value}
+		}
+	}
+	if d := judged(t, r, e); d.Verdict != Pass {
+		t.Errorf("got %s: %s", d.Verdict, d.Reason)
+	}
+}
+
 func TestLagPreventsAPassAfterFixedBlocks(t *testing.T) {
 	r := one(0.02, 12)
 	e := simulation{rule: r, noise: normal(0.01)}.start(1).evidence()

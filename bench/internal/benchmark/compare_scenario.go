@@ -1,6 +1,7 @@
 package benchmark
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -34,6 +35,7 @@ type Scenario struct {
 	Figure     record.Unit     // the value that decides the verdict; see FigureOf
 
 	measured map[paired.Side]paired.Outcome // the latest measurement of each side
+	offered  float64                        // the rate of the first valid run, or 0 for a load at full speed
 }
 
 // FigureOf returns the named value of an experiment, which must be better if it is lower or if it is higher. Error:
@@ -51,7 +53,7 @@ func FigureOf(e *lab.Experiment, name string) (record.Unit, error) {
 		e.Name, unitNames(figures))
 }
 
-// figuresOf returns the values that have a better direction. It omits counts of faults, because they are usually 0.
+// figuresOf returns the values that have a better direction. It omits the exact counts, which are usually 0.
 func figuresOf(e *lab.Experiment) []record.Unit {
 	return slices.DeleteFunc(slices.Clone(e.Units), func(u record.Unit) bool { return u.Better == "" || u.Exact })
 }
@@ -128,7 +130,7 @@ func (s *Scenario) Run(ctx context.Context, runs []Run, programOf func(int) (str
 // result counts no other value twice.
 func (s *Scenario) repeat(first paired.Outcome) paired.Outcome {
 	out := paired.Outcome{Program: first.Program, Began: time.Now(), Status: first.Status, Problem: first.Problem,
-		Values: map[string]float64{}}
+		Lagged: first.Lagged, Values: map[string]float64{}}
 	if value, ok := first.Values[s.Figure.Name]; ok {
 		out.Values[s.Figure.Name] = value
 	}
@@ -162,16 +164,34 @@ func (s *Scenario) measure(ctx context.Context, r Run, programOf func(int) (stri
 		return err
 	}
 	defer func() { s.Lab.Started = nil }()
-	rep, err := s.Lab.MeasureAlone(ctx, *s.Experiment, r.Program.Path, RunName(r.Turn), uint64(r.Turn.Number)+1)
+	line, err := s.Lab.MeasureAlone(ctx, *s.Experiment, r.Program.Path, RunName(r.Turn), uint64(r.Turn.Number)+1)
 	if err != nil {
 		return out, err
 	}
 	out.Seconds = time.Since(out.Began).Seconds()
-	out.Status, out.Problem, out.Values = rep.Status, rep.Problem, rep.Values
-	if rep.Status == record.OK && !(rep.Values[s.Figure.Name] > 0) {
-		return out, s.missingFigure(r, rep.Values)
+	out.Status, out.Problem, out.Values = line.Repetition.Status, line.Repetition.Problem, line.Repetition.Values
+	_, out.Lagged = line.Observed[lab.ObservedLag]
+	if failed := line.Observed[lab.ObservedErrors]; failed != "" && out.Status == record.OK {
+		out.Status, out.Problem = record.Invalid, failed
 	}
-	return out, nil
+	if out.Status != record.OK {
+		return out, nil
+	}
+	if !(out.Values[s.Figure.Name] > 0) {
+		return out, s.missingFigure(r, out.Values)
+	}
+	return out, s.requireOneRate(out.Values["offered"])
+}
+
+// requireOneRate refuses a scenario that derives its rate from the brokers' throughput. A slower commit would get less
+// load, which hides its regression. Error: ErrUsage.
+func (s *Scenario) requireOneRate(offered float64) error {
+	if s.offered = cmp.Or(s.offered, offered); offered == s.offered {
+		return nil
+	}
+	return fmt.Errorf("%w: %s chooses its rate anew in each run (%.0f, and then %.0f records/s), so the commits "+
+		"would get different loads: choose another --only", process.ErrUsage, s.Experiment.Cells[0].Arm, s.offered,
+		offered)
 }
 
 // missingFigure returns the error for a run that lacks the deciding figure. It lists the figures that the run has.

@@ -48,6 +48,7 @@ func (c *Comparison) scenarioConflict() string {
 		{"--workload", c.Workload != ""},
 		{"--rate", c.Rate != ""},
 		{"--micro", c.Micro},
+		{"--long", c.Long},
 		{"--config", c.Config != ""},
 		{"--warmup", c.Warmup != 0},
 		{"--attribute", c.Attribute == AttributeAlways},

@@ -38,7 +38,7 @@ func (s *toyScenario) find(_ lab.Scenario, duration time.Duration, _ *lab.Option
 		}}
 	return &lab.Experiment{Name: "toys", Config: map[string]any{"duration_s": duration.Seconds()},
 		Units: []record.Unit{{Name: "cost", Unit: "units", Better: "lower"},
-			{Name: "speed", Unit: "1/s", Better: "higher"}},
+			{Name: "speed", Unit: "1/s", Better: "higher"}, {Name: "offered", Unit: "1/s"}},
 		Cells: []lab.Cell{{Arm: "toy/dyno", Repetitions: 3, Fixture: fixture, Measure: s.measure}}}, nil
 }
 
@@ -46,7 +46,7 @@ func (s *toyScenario) measure(_ context.Context, b *lab.CellEnv) error {
 	s.runs++
 	cost := b.Shared.(float64)
 	b.Rep.Values["cost"] = cost * (1 + 0.002*s.noise.NormFloat64())
-	b.Rep.Values["speed"] = b.Rep.Values["cost"]
+	b.Rep.Values["speed"], b.Rep.Values["offered"] = b.Rep.Values["cost"], 1000
 	if s.change != nil {
 		return s.change(b, cost)
 	}
@@ -100,6 +100,22 @@ func TestLongScenarioFigureDecides(t *testing.T) {
 	}
 }
 
+// A generator that falls behind, and records that fail, can make a figure look good.
+func TestLongDoubtfulScenarioDoesNotPass(t *testing.T) {
+	labtest.Long(t)
+	for _, key := range []string{lab.ObservedLag, lab.ObservedErrors} {
+		opt, cfg, s := scenarioCompare(t, "speed")
+		cfg.Looks, cfg.Nulls, cfg.Judge = nil, 0, nil
+		s.change = func(b *lab.CellEnv, _ float64) error {
+			b.Observe(key, "a doubt")
+			return nil
+		}
+		if v, err := compare.Run(t.Context(), opt, cfg); err != nil || v.Verdict == gate.Pass {
+			t.Errorf("%s: got %+v, %v", key, v, err)
+		}
+	}
+}
+
 // A bisection skips a commit after a BadHead, and stops after any other error.
 func TestScenarioThatCannotRun(t *testing.T) {
 	const baseCost, headCost = 100, 110
@@ -113,6 +129,13 @@ func TestScenarioThatCannotRun(t *testing.T) {
 		b.Rep.Status = record.Invalid
 		return nil
 	}
+	chooseRate := func(b *lab.CellEnv) error {
+		b.Rep.Values["offered"] = 500
+		return nil
+	}
+	startOther := func(b *lab.CellEnv) error {
+		return b.Lab.Started(&process.Cluster{Nodes: []process.Node{{PID: os.Getpid()}}})
+	}
 	for _, c := range []struct {
 		cost    float64
 		fault   func(*lab.CellEnv) error
@@ -123,6 +146,8 @@ func TestScenarioThatCannotRun(t *testing.T) {
 		{baseCost, failToStart, false, "could not start"},
 		{headCost, omitFigure, true, "is missing or 0 on the head commit: choose --metric from speed"},
 		{headCost, needOther, false, "needs the result of toy/probe"},
+		{headCost, chooseRate, false, "the commits would get different loads"},
+		{headCost, startOther, false, `measured commit ""`},
 	} {
 		opt, cfg, s := scenarioCompare(t, "cost")
 		s.change = func(b *lab.CellEnv, cost float64) error {

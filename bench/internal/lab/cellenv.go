@@ -58,6 +58,19 @@ func (b *CellEnv) Observe(key, text string) {
 	b.Observed[key] = text
 }
 
+// These keys of CellEnv.Observed say why a measurement must not justify the PASS of a comparison.
+const (
+	ObservedErrors = "errors" // records were not acknowledged, although the scenario injects no fault
+	ObservedLag    = "lag"    // see NoteLag
+)
+
+// NoteLag warns that the load generator fell behind its schedule, so that the response times include its delays.
+func (b *CellEnv) NoteLag(why string) {
+	b.Observe(ObservedLag, why)
+	b.Lab.Caution(fmt.Sprintf("%s: the generator fell behind its schedule, so a p99 includes its delay: %s", b.Name,
+		why))
+}
+
 // Trial returns a Trial that starts a dyno cluster and puts load on it. The trial uses this repetition's seed, and
 // passes the optional arguments to `dyno up`.
 func (b *CellEnv) Trial(nodes int, spec LoadSpec, up ...string) *Trial {

@@ -21,7 +21,7 @@ func (s Scenario) IsZero() bool { return s == Scenario{} }
 // MeasureAlone measures the only configuration of an experiment once, on fresh brokers of the given dyno binary. The
 // name is for the progress output. Error: ErrUsage, if the configuration needs the result of another configuration.
 func (l *Lab) MeasureAlone(ctx context.Context, e Experiment, dyno, name string,
-	seed uint64) (record.Repetition, error) {
+	seed uint64) (LedgerLine, error) {
 	cell, needed := e.Cells[0], ""
 	measure := cell.Measure
 	cell.Measure = func(ctx context.Context, b *CellEnv) error {
@@ -43,14 +43,14 @@ func (l *Lab) MeasureAlone(ctx context.Context, e Experiment, dyno, name string,
 	x := &Execution{Experiment: &e, Lab: l, Ledger: &Ledger{}, Dyno: []string{dyno},
 		Http: &http.Client{Transport: &http.Transport{}}}
 	defer x.Http.CloseIdleConnections()
-	var rep record.Repetition
+	var line LedgerLine
 	err := x.turn(ctx, Turn{Number: 1, Seed: seed, Name: name})
 	if err == nil {
-		rep = x.Ledger.Line(cell.Arm, 1).Repetition
+		line = *x.Ledger.Line(cell.Arm, 1)
 	}
-	if needed != "" && rep.Status != record.OK && ctx.Err() == nil {
-		return rep, fmt.Errorf("%w: %s cannot run alone, because it needs the result of %s: choose another --only",
+	if needed != "" && line.Repetition.Status != record.OK && ctx.Err() == nil {
+		return line, fmt.Errorf("%w: %s cannot run alone, because it needs the result of %s: choose another --only",
 			process.ErrUsage, cell.Arm, needed)
 	}
-	return rep, err
+	return line, err
 }

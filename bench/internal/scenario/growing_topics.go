@@ -48,7 +48,9 @@ func (e Everyday) Paced(ctx context.Context, c *SharedCluster) error {
 		if q := res.Report.E2E; q != nil {
 			v["e2e_p99"] = float64(q.P99)
 		}
-		if by := res.Report.Saturated; by != loadgen.BottleneckNone {
+		if by := res.Report.Saturated; by == loadgen.BottleneckGenerator {
+			c.env.NoteLag(res.Detail.Why)
+		} else if by != loadgen.BottleneckNone {
 			c.env.Lab.Caution(fmt.Sprintf("%s: the %s fell behind the schedule: %s", c.env.Name, by, res.Detail.Why))
 		}
 		return g.Samples().Since(e.Warmup), nil

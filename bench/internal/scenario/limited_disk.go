@@ -170,8 +170,7 @@ func (t *diskbed) paced(ctx context.Context, phase string, client Client, rate f
 		return p, fmt.Errorf("%w: %s: the load was too short, or no response was measured", process.ErrInvalid, phase)
 	}
 	if p.Report.Saturated == loadgen.BottleneckGenerator {
-		t.env.Lab.Caution(fmt.Sprintf("%s: the generator fell behind its schedule, so a p99 includes its delay: %s",
-			t.env.Name, p.Detail.Why))
+		t.env.NoteLag(p.Detail.Why)
 	}
 	p.window = p.all.Since(spec.Warmup)
 	return p, nil

@@ -54,7 +54,6 @@ type Timing struct {
 const (
 	ObservedClient = "client"
 	ObservedSteady = "steady-state"
-	ObservedErrors = "errors"
 )
 
 const (
@@ -257,7 +256,7 @@ func noteErrors(b *lab.CellEnv, res *lab.LoadResult) {
 	n := res.Report.Failed + res.Report.Unknown
 	b.Rep.Values["errors"] += float64(n)
 	if n > 0 {
-		b.Observe(ObservedErrors, fmt.Sprintf("%d records were not acknowledged: %v", n, res.Detail.Errors))
+		b.Observe(lab.ObservedErrors, fmt.Sprintf("%d records were not acknowledged: %v", n, res.Detail.Errors))
 	}
 }
 

@@ -116,8 +116,7 @@ func (s Sustained) fixedRate(ctx context.Context, t *testbed, phase string, leng
 		return nil, fmt.Errorf("%w: %s: no response was measured", process.ErrInvalid, phase)
 	}
 	if res.Report.Saturated == loadgen.BottleneckGenerator {
-		t.env.Lab.Caution(fmt.Sprintf("%s: the generator fell behind its schedule, so a p99 includes its delay: %s",
-			t.env.Name, res.Detail.Why))
+		t.env.NoteLag(res.Detail.Why)
 	}
 	return res, nil
 }
