@@ -45,9 +45,14 @@ const heapPerSegment = 4 << 10
 // mergeObjects is the number of extent lists that one merge or trim holds: 4 partitions times 64 segments.
 const mergeObjects = 256
 
-// The states of the shared segments rise by mergedSegments between two merges. If the merges are about an epoch apart,
-// several samples in a row fall before a merge. The peak of the files shows whether the segments level off.
-const mergedSegments, segmentStateSite = 64, "store.(*segmentTable).take"
+// swingingSites holds the further objects that a site may have in several samples in a row, by the site's function.
+var swingingSites = map[string]int64{
+	// The states of the shared segments rise until the next merge, and merges can be about an epoch apart. The peak of
+	// the files shows whether the segments level off.
+	"store.(*segmentTable).take": 64,
+	// The cache of entries is full of the coordinators' small batches if no large batch has followed them.
+	"coordinator.(*batch).bytes": 128,
+}
 
 // A figure is a number that each sample has, or a number for each allocation site.
 type figure struct {
@@ -191,9 +196,8 @@ func (r *ageRun) checkFigure(f figure) error {
 	if f.eachSite != nil {
 		for _, site := range slices.Sorted(maps.Keys(f.sites(last))) {
 			a := *f.eachSite
-			if strings.HasPrefix(site, segmentStateSite) {
-				a.slack += mergedSegments
-			}
+			function, _, _ := strings.Cut(site, " ")
+			a.slack += swingingSites[function]
 			if r.cfg.Restarts && f.atStart != nil { // a node's first restart may come late in the run
 				a.slack += max(f.atStart(first)[site]-f.sites(first)[site], 0) / int64(r.cfg.Nodes)
 			}

@@ -13,7 +13,7 @@ import (
 func (r *ageRun) checkOwners(ctx context.Context) {
 	var owned int64
 	var owners []string
-	_, running := r.census.live()
+	running := r.awaitSteadyHeap(ctx)
 	for _, n := range r.c.founders {
 		usage, used := n.running().Status().Usage, n.usedBytes()
 		owned += usage.Heap.Sum() - usage.Heap.Of("compaction_cache").Bytes // that cache belongs to the process
@@ -28,6 +28,20 @@ func (r *ageRun) checkOwners(ctx context.Context) {
 	_, stopped := r.census.live()
 	heap := running.minus(stopped)
 	r.checkSum(heapOwned, owned, heap.sum(), 15, fmt.Sprintf("the nodes report %q%s", owners, heap.grownSince(nil)))
+}
+
+// awaitSteadyHeap returns the live heap once two samples agree within 2 %. A periodic task has a buffer only while
+// it runs, and reports no owner for that buffer.
+func (r *ageRun) awaitSteadyHeap(ctx context.Context) sites {
+	_, earlier := r.census.live()
+	for {
+		sleep.For(ctx, 1300*time.Millisecond) // no task has this period
+		_, heap := r.census.live()
+		if change := heap.sum() - earlier.sum(); max(change, -change)*50 < heap.sum() || ctx.Err() != nil {
+			return heap
+		}
+		earlier = heap
+	}
 }
 
 func (r *ageRun) checkSum(p property, owned, actual, percent int64, details string) {
