@@ -69,7 +69,8 @@ func readPackage(blob []byte) []function {
 		v = blob[binary.LittleEndian.Uint32(blob[blobHeaderBytes+4*i:]):]
 		blocks, name, file := v.next(), texts[v.next()], texts[v.next()]
 		functions[i] = function{pkg: pkg, name: name}
-		if isHarness(pkg, file, name) {
+		// The statements of deepValueEqual depend on the order of two addresses. Its callees still count.
+		if isHarness(pkg, file, name) || pkg == "reflect" && name == "deepValueEqual" {
 			continue
 		}
 		functions[i].statements = make([]uint32, blocks)
