@@ -48,7 +48,6 @@ var situations = map[string]situation{
 		setUp: func(n *node, _ int) { n.cfg.WAL = tightWAL }},
 	"long-pipes": {play: (*mixedLoad).fillLongPipes, setUp: func(n *node, _ int) { n.cfg.WAL = roomyWAL }},
 	"monitoring": {play: (*mixedLoad).monitor},
-	"log-dirs":   {play: (*mixedLoad).moveToLogDir},
 	"small-backlog": {play: (*mixedLoad).catchUpInSmallBatches, setUp: func(n *node, _ int) {
 		n.cfg.WAL, n.cfg.WAL.TailBytes = roomyWAL, 256<<10
 	}},

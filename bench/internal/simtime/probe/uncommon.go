@@ -36,16 +36,13 @@ func (l *mixedLoad) serveUncommonClients() {
 	l.holdTransaction()
 	l.loseMember()
 	l.readCompacted()
+	l.moveToLogDir()
 }
 
-// moveToLogDir is not among the calls of the generated workloads, because those workloads would then fail on an older
-// commit, which lacks the API.
+// moveToLogDir has no figures and ignores an error, because older commits lack the API. Its waits are still judged.
 func (l *mixedLoad) moveToLogDir() {
 	c := l.newCaller(l.topic)
-	moves := kadm.AlterReplicaLogDirsReq{l.nodes[0].cfg.DataDir: c.partitions}
-	l.measureCalls("calls", []call{{"alter-replica-log-dirs", func(string) response {
-		return reply(c.adm.AlterBrokerReplicaLogDirs(c.ctx, 1, moves))
-	}}}, true)
+	_, _ = c.adm.AlterBrokerReplicaLogDirs(c.ctx, 1, kadm.AlterReplicaLogDirsReq{l.nodes[0].cfg.DataDir: c.partitions})
 }
 
 // transform measures an application that consumes and produces in transactions, and its successor after a crash.

@@ -41,7 +41,7 @@ var Situations = []string{
 	"replace-node", "lost-disk", "lost-majority", "damaged-files", "frozen-leader", "full-disk", "overload",
 	"throttled", "background", "distant-sites", "grpc", "topic-configs", "client-configs", "group-changes", "backup",
 	"monitoring", "stalled-peers", "encrypted", "wide-past-budget", "uncommon-clients", "leases",
-	"long-pipes", "small-backlog", "shared-cache", "log-dirs",
+	"long-pipes", "small-backlog", "shared-cache",
 }
 
 // Disturbances lists the workloads that time light clients beside a procedure, a fault or a heavy load. The clients
