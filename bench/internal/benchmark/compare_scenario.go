@@ -189,9 +189,9 @@ func (s *Scenario) requireOneRate(offered float64) error {
 	if s.offered = cmp.Or(s.offered, offered); offered == s.offered {
 		return nil
 	}
-	return fmt.Errorf("%w: %s chooses its rate anew in each run (%.0f, and then %.0f records/s), so the commits "+
-		"would get different loads: choose another --only", process.ErrUsage, s.Experiment.Cells[0].Arm, s.offered,
-		offered)
+	return fmt.Errorf("%w: %s sets a different rate in each run (%.0f, and then %.0f records/s), so the "+
+		"commits would get different loads: choose another --only", process.ErrUsage, s.Experiment.Cells[0].Arm,
+		s.offered, offered)
 }
 
 // missingFigure returns the error for a run that lacks the deciding figure. It lists the figures that the run has.
