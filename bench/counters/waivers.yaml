@@ -9,7 +9,7 @@
 #       allow: 10%                         # how much this function may add to any count of the latency check
 #       reason: why the increase is acceptable
 #       expires: 2027-01-31
-#     - wait: store.Log.Checkpoint         # any function that the verdict names for a new wait
+#     - wait: store.Log.Checkpoint         # a function on the stacks of a new wait
 #       reason: why the wait is acceptable
 #       expires: 2027-01-31
 waivers: []

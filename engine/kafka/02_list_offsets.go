@@ -10,6 +10,7 @@ import (
 	"dyno/engine/ids"
 	"dyno/engine/partition"
 	"dyno/internal/access"
+	"dyno/internal/waits"
 )
 
 // ListOffsets (2): versions 1-10.
@@ -87,6 +88,7 @@ func handleListOffsets(c *conn, r kmsg.Request) kmsg.Response {
 			}
 			slots <- struct{}{}
 			wg.Go(func() {
+				waits.Take(waits.Role(kmsg.ListOffsets))
 				rp.ErrorCode = c.fail(c.listOffset(ctx, req, t.Topic, p, rp))
 				<-slots
 			})

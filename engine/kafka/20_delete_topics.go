@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"dyno/internal/access"
+	"dyno/internal/waits"
 )
 
 // DeleteTopics (20): versions 1-6.
@@ -69,7 +70,10 @@ func handleDeleteTopics(c *conn, r kmsg.Request) kmsg.Response {
 			*res = c.authorizeDeletion(k.name, t.TopicID)
 		}
 		if res.Err == nil {
-			deletions.Go(func() { *res = c.srv.cfg.Backend.DeleteTopic(ctx, k.name, t.TopicID) })
+			deletions.Go(func() {
+				waits.Take(waits.Role(kmsg.DeleteTopics))
+				*res = c.srv.cfg.Backend.DeleteTopic(ctx, k.name, t.TopicID)
+			})
 		}
 		if (i+1)%deletionsMax == 0 {
 			deletions.Wait()

@@ -7,6 +7,7 @@ import (
 
 	"dyno/engine/ids"
 	"dyno/internal/access"
+	"dyno/internal/waits"
 )
 
 // DeleteRecords (21): versions 0-2.
@@ -55,6 +56,7 @@ func handleDeleteRecords(c *conn, r kmsg.Request) kmsg.Response {
 			}
 			slots <- struct{}{}
 			wg.Go(func() {
+				waits.Take(waits.Role(kmsg.DeleteRecords))
 				start, err := part.DeleteRecords(ctx, ids.Offset(p.Offset))
 				if rp.ErrorCode = c.fail(codeOf(err)); err == nil {
 					rp.LowWatermark = int64(start)

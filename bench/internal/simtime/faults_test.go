@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -132,8 +133,25 @@ func TestLongSimulatedLatency(t *testing.T) {
 			}
 		})
 	}
+	t.Run("roles", func(t *testing.T) { wantRoles(t, with("none")) })
 	t.Run("repeatable", func(t *testing.T) { wantRepeatable(t, with("none"), wire.Scenarios) })
 	t.Run("generated", func(t *testing.T) { wantRepeatable(t, with("none"), wire.Workloads()[len(wire.Scenarios):]) })
+}
+
+// wantRoles checks that the broker reports its roles. Without them, it would have no waits, and so no new ones.
+func wantRoles(t *testing.T, probe Probe) {
+	o, err := probe(t.Context(), wire.Job{Scenario: "group", Seed: 1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for role, function := range map[string]string{wire.Worker: "multiraft.", wire.Flusher: "wal.",
+		"Produce": "awaitProduce", "Fetch": "kafka.", "ListOffsets": "kafka.conn.listOffset "} {
+		if !slices.ContainsFunc(o.Waits, func(w wire.Wait) bool {
+			return strings.Contains(w.Role, role) && strings.Contains(strings.Join(functionsOf(w), " "), function)
+		}) {
+			t.Errorf("%s has no wait in %s", role, function)
+		}
+	}
 }
 
 // wantRepeatable checks that each workload gives the same figures twice, and that none is below the model's bound. The

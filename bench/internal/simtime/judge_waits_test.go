@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"dyno/bench/gate"
 	"dyno/bench/internal/simtime/probe/wire"
@@ -35,7 +36,11 @@ func TestNewWaits(t *testing.T) {
 	old, added := heldBy("a.old", "2"), heldBy("a.added", "3")
 	direct := wire.Wait{Dependency: wire.Dependency{Role: wire.Worker, Kind: "a sync", Place: "a.added"},
 		Operation: []string{"a.added"}}
-	waiver := []gate.Waiver{{Metric: waitPrefix + "a.added", Value: 1}}
+	const file = "waivers:\n  - wait: a.added\n    reason: it must\n    expires: 2027-01-31\n"
+	waiver, err := gate.ReadWaivers("w.yaml", []byte(file), nil, time.Time{})
+	if err != nil {
+		t.Fatal(err)
+	}
 	for name, c := range map[string]struct {
 		base, head Probe
 		changed    []string
