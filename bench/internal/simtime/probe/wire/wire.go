@@ -23,7 +23,7 @@ const (
 )
 
 // Version must change with the model and with the scenarios, so that the history begins new trends.
-const Version = "9"
+const Version = "10"
 
 // Model describes the model in a sentence.
 var Model = fmt.Sprintf("a sync takes %v, a disk access %v at %.0f MB/s, and a round trip %v at %.0f MB/s",

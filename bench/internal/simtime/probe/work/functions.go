@@ -69,8 +69,7 @@ func readPackage(blob []byte) []function {
 		v = blob[binary.LittleEndian.Uint32(blob[blobHeaderBytes+4*i:]):]
 		blocks, name, file := v.next(), texts[v.next()], texts[v.next()]
 		functions[i] = function{pkg: pkg, name: name}
-		// The statements of deepValueEqual depend on the order of two addresses. Its callees still count.
-		if isHarness(pkg, file, name) || pkg == "reflect" && name == "deepValueEqual" {
+		if isHarness(pkg, file, name) || dependsOnMachine(pkg, name) {
 			continue
 		}
 		functions[i].statements = make([]uint32, blocks)
@@ -92,6 +91,13 @@ func readPackage(blob []byte) []function {
 // arithmetic matches the packages that compute a TLS handshake. One connection that is made by chance would outweigh
 // seconds of other work. The statements of crypto/tls still count each handshake.
 var arithmetic = regexp.MustCompile(`^crypto/(ecdh|internal/fips140/(mlkem|edwards25519|sha3|nistec|subtle))`)
+
+// dependsOnMachine reports whether the seed leaves a function's statements open. Those of deepValueEqual depend on the
+// order of two addresses, and madvise(2) fails if the kernel has no free huge page. The callees still count.
+func dependsOnMachine(pkg, name string) bool {
+	return pkg == "reflect" && name == "deepValueEqual" ||
+		pkg == "golang.org/x/sys/unix" && (name == "Madvise" || name == "errnoErr")
+}
 
 // isHarness reports whether a function belongs to the clients or to the model.
 func isHarness(pkg, file, name string) bool {
