@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"slices"
 	"sync"
@@ -70,10 +71,7 @@ func handleDeleteTopics(c *conn, r kmsg.Request) kmsg.Response {
 			*res = c.authorizeDeletion(k.name, t.TopicID)
 		}
 		if res.Err == nil {
-			deletions.Go(func() {
-				waits.Take(waits.Role(kmsg.DeleteTopics))
-				*res = c.srv.cfg.Backend.DeleteTopic(ctx, k.name, t.TopicID)
-			})
+			deletions.Go(func() { *res = c.deleteTopic(ctx, k.name, t.TopicID) })
 		}
 		if (i+1)%deletionsMax == 0 {
 			deletions.Wait()
@@ -97,6 +95,12 @@ func handleDeleteTopics(c *conn, r kmsg.Request) kmsg.Response {
 		resp.Topics = append(resp.Topics, rt)
 	}
 	return resp
+}
+
+// deleteTopic runs on a goroutine of its own.
+func (c *conn) deleteTopic(ctx context.Context, name string, id [16]byte) TopicResult {
+	waits.Take(waits.Role(kmsg.DeleteTopics))
+	return c.srv.cfg.Backend.DeleteTopic(ctx, name, id)
 }
 
 // authorizeDeletion returns a result with an error unless the client may delete a topic, which is given by id if the
