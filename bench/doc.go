@@ -40,6 +40,7 @@
 //	the maximum rate search        internal/ratesearch runs the trials that its subpackage maxrate chooses
 //	reports                        internal/report; charts are in draw, CPU profiles in flame
 //	processes and clusters         internal/process
+//	the floor                      internal/floor
 //	the disks of --disk            internal/limiteddisk; internal/lab/broker_disks.go mounts them for brokers
 //	slow and broken links          internal/limitednet; internal/scenario/faults.go lists the faults that use them
 //	the machine description        internal/machine

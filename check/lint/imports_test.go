@@ -52,6 +52,7 @@ var lab = [][]string{
 	{"gate"},
 	{"cell", "paired", "internal/conclusion"},
 	{"raftcell", "internal/process", "internal/report"},
+	{"internal/floor"},
 	{"counters/replay", "micro", "peers", "internal/lab", "internal/simtime/probe"},
 	{"internal/anybroker", "internal/kube", "internal/scenario", "internal/simtime", "internal/microchild"},
 	{"internal/ratesearch"},

@@ -262,7 +262,7 @@ func (s *suite) experiment() *lab.Experiment {
 		Units: conclusion.LoadUnits, DiskNeed: s.cfg.diskNeed(s.cfg.Window), Anew: true,
 	}
 	if !s.cfg.Burst {
-		e.Units = conclusion.SustainedUnits
+		e.Units = slices.Concat(conclusion.SustainedUnits, conclusion.FloorUnits())
 		e.Cells = []lab.Cell{{Arm: conclusion.ArmSaturate, Params: s.cfg.params(), Repetitions: s.cfg.Repetitions,
 			Measure: s.measureSteady}}
 		return e

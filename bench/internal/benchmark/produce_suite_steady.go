@@ -68,7 +68,13 @@ func (s *suite) measureSteady(ctx context.Context, b *lab.CellEnv) error {
 	if errors.Is(err, process.ErrStart) {
 		return fmt.Errorf("%w (use --burst if the dyno binary does not support the steady-state settings)", err)
 	}
-	return err
+	if err != nil || b.Rep.Status != record.OK || b.Rep.Number%floorEvery != 1 {
+		return err
+	}
+	if err := b.Lab.Work.Settle(t.Dir); err != nil {
+		return err
+	}
+	return s.measureFloor(ctx, b)
 }
 
 // loadOnce applies the trial's load to running brokers and checks whether the measurement is valid. It returns a

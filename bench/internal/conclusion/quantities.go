@@ -32,6 +32,7 @@ var quantities = []Quantity{
 	{"records_per_sync", "records", "", "records/sync", 1, "%.1f"},
 	{"broker_cpu", "cpu-s/Mrecord", "lower", "broker cpu-s/M", 1, "%.2f"},
 	{"client_cpu", "cpu-s/Mrecord", "lower", "client cpu-s/M", 1, "%.2f"},
+	{ValueSwitches, "1/record", "lower", "switches/record", 1, "%.1f"},
 	{ValueUsed, "share", "", "% of the cores", 100, "%.0f"},
 	{"disk_bytes", "B/payload-B", "lower", "disk B/B", 1, "%.2f"},
 	{"broker_rss", "B", "lower", "RSS MiB", 1.0 / Mib, "%.0f"},
@@ -136,7 +137,7 @@ var LoadUnits = UnitsOf(
 	"duplicated", "reordered", "corrupted", "fsyncs", "fsync_mean", "entries_per_sync", "records_per_sync",
 	"broker_cpu", "client_cpu", "objects_per_batch", "wal_bytes", "disk_bytes", "wal_allocated", "broker_rss",
 	"entries_per_proposal", "proposals_per_batch", "polls", "mutex_wait", "broker_cpu_1", "broker_cpu_2",
-	"broker_cpu_3", ValueUsed, ValueOther, ValueStolen,
+	"broker_cpu_3", ValueUsed, ValueOther, ValueStolen, ValueSwitches,
 )
 
 // SustainedUnits declares the units of the values that a lab.Trial reports if Trial.Sustained is set.
@@ -185,6 +186,7 @@ var terms = map[string]term{
 	"broker_cpu_1":              {"CPU of broker 1", ""},
 	"broker_cpu_2":              {"CPU of broker 2", ""},
 	"broker_cpu_3":              {"CPU of broker 3", ""},
+	ValueSwitches:               {"context switches", "of all threads of all brokers"},
 	"client_cpu":                {"client CPU", "CPU time of the load generator"},
 	"objects_per_batch":         {"heap objects per batch", "memory allocations for each batch that a client sends"},
 	"wal_bytes":                 {"write-ahead log", "bytes written to the WAL, summed over all replicas"},
@@ -237,13 +239,16 @@ var terms = map[string]term{
 var unitWords = map[string]string{
 	"ns": "ms", "cpu-s/Mrecord": "s per million records", "B/payload-B": "bytes per payload byte", "share": "%",
 	"1/s": "per second", "s/s": "s per second", "objects": "", "entries": "", "records": "", "proposals": "",
-	"B/replica-B": "bytes per payload byte and replica",
+	"B/replica-B": "bytes per payload byte and replica", "1/record": "per record",
 }
 
 // NameOf returns the display name of a quantity, without its unit.
 func NameOf(quantity string) string {
 	if t, ok := terms[quantity]; ok {
 		return t.title
+	}
+	if measured, ok := strings.CutPrefix(quantity, floorPrefix); ok {
+		return "the floor's " + NameOf(measured)
 	}
 	return strings.ReplaceAll(quantity, "_", " ")
 }

@@ -15,8 +15,7 @@ import (
 var summaryColumns = ColumnsOf("throughput", "response_p50", "response_p99", "response_p999", ValueUsed)
 
 const (
-	summaryLegend = "The medium load has half of the full rate. At full load, records also queue in the client. " +
-		"The share of the cores includes the brokers and the client."
+	summaryLegend   = "At full load, records also queue in the client. The share of the cores includes the client."
 	summaryNotesMax = 2
 	// FellBehind is a part of the caution that explains inflated response times. The summary never omits that caution.
 	FellBehind = "fell behind the schedule"
@@ -31,6 +30,9 @@ func WriteSummary(w io.Writer, run *record.Run, cautions []string) error {
 	}
 	fmt.Fprintln(w)
 	WriteWrapped(w, "", "Medians of "+count(run.Config["repetitions"], "repetition")+". "+summaryLegend)
+	if text := floorText(run); text != "" {
+		WriteWrapped(w, "", text)
+	}
 	if limits := DiskLimitsOf(run); !limits.IsZero() {
 		WriteWrapped(w, "", DiskText(limits))
 	}

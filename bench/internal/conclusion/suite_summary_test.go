@@ -24,6 +24,8 @@ func threeLoads(full float64) *record.Run {
 		if l.arm != ArmSaturate {
 			rep.Values["offered"] = l.rate
 		}
+		AddFloor(rep.Values, map[string]float64{"throughput": 2 * l.rate, "broker_cpu": 2, "response_p50": 0.5e6,
+			"response_p99": 5e6})
 		run.Arms = append(run.Arms, record.Arm{Name: l.arm, Repetitions: []record.Repetition{rep, rep}})
 	}
 	return run
@@ -43,6 +45,7 @@ func TestSummaryFitsOneScreen(t *testing.T) {
 	words := strings.Join(strings.Fields(b.String()), " ")
 	for _, want := range []string{"acks=all, steady state", "Records safe: all 6,000,000", "note: a caution",
 		"light load 500 1.00 2.00 3.00 20 medium load 300,000 10.00 20.00 30.00 75 full load 600,000 100.00",
+		"light load 2.5x the CPU time, 2.0x the p50, medium 4.0x the p99, full 0.50x the rate",
 		FellBehind, "7 more notes", "400,000 to 600,000 +50.0 %", "at a different rate: 200,000 records/s"} {
 		if !strings.Contains(words, want) {
 			t.Errorf("the output lacks %q:\n%s", want, &b)

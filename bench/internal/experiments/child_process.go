@@ -6,6 +6,7 @@ import (
 	"os"
 
 	"dyno/bench/cell"
+	"dyno/bench/internal/floor"
 	"dyno/bench/internal/lab"
 	"dyno/bench/internal/limiteddisk"
 	"dyno/bench/internal/scenario"
@@ -18,6 +19,9 @@ import (
 func ServeChild(ctx context.Context, out io.Writer) error {
 	if limiteddisk.IsKeeper() {
 		return limiteddisk.Keep(os.Stdin, out)
+	}
+	if floor.IsChild() {
+		return floor.Serve(ctx, out)
 	}
 	in, err := cell.Stdin()
 	if err != nil {

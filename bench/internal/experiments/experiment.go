@@ -32,7 +32,7 @@ type definition struct {
 // experiments contains all experiments by name.
 var experiments = map[string]definition{
 	"acks": acks, "age": age, "batching": batching, "compaction": compaction, "disk": disk, "faults": faults,
-	"fsync":  fsync,
+	"floor": againstFloor, "fsync": fsync,
 	"groups": groups, "growth": growth, "idle": idle, "kafka": kafka, "latency-throughput": latencyThroughput,
 	"partitions": partitions, "raft-version": raftVersion, "recovery": recovery, "replication": replication,
 	"rwlock": rwlock, "security": security,

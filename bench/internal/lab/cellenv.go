@@ -80,8 +80,12 @@ func (b *CellEnv) Trial(nodes int, spec LoadSpec, up ...string) *Trial {
 }
 
 // Load starts a cluster, puts the given load on it, and records the outcome in b.
-func (b *CellEnv) Load(ctx context.Context, nodes int, spec LoadSpec, up ...string) (err error) {
-	t := b.Trial(nodes, spec, up...)
+func (b *CellEnv) Load(ctx context.Context, nodes int, spec LoadSpec, up ...string) error {
+	return b.Run(ctx, b.Trial(nodes, spec, up...))
+}
+
+// Run runs a trial, and records the outcome in b.
+func (b *CellEnv) Run(ctx context.Context, t *Trial) (err error) {
 	b.Loaded, err = t.Run(ctx)
 	if errors.Is(err, process.ErrInvalid) { // an unresponsive cluster invalidates only this measurement
 		b.Rep.Status, b.Rep.Problem = record.Invalid, err.Error()

@@ -151,6 +151,9 @@ func (w Window) Values(recordBytes int) (map[string]float64, error) {
 	}
 	out := map[string]float64{"broker_rss": float64(w.Last().Brokers.Use.RssBytes)}
 	w.AddCPU(out)
+	if from, to := w[0].Brokers.Switches, w.Last().Brokers.Switches; to > from {
+		out[conclusion.ValueSwitches] = float64(to-from) / records
+	}
 	for i := range min(brokerCPU, len(w.Last().Brokers.Each)) {
 		cpu := w.Last().Brokers.Each[i].Cpu - w[0].Brokers.Each[i].Cpu
 		out[fmt.Sprintf("broker_cpu_%d", i+1)] = 1e6 * cpu / records

@@ -31,6 +31,8 @@ type Trial struct {
 	Up     []string // extra arguments for `dyno up`
 	Dir    string   // data directory of the brokers; must be empty or missing
 	Spec   LoadSpec // the workload; the Trial fills in the broker addresses
+	// FloorBytes, if set, makes the trial run package floor instead of dyno, with logs of this size.
+	FloorBytes int
 	// Compare enables a final check that all replicas of each partition have the same contents.
 	Compare bool
 	// Overload keeps the result valid if some records could not be sent in time. For an unsent record, a lower bound on
@@ -71,6 +73,9 @@ func (m *TrialResult) Kept() error {
 // Start starts the brokers.
 func (t *Trial) Start(ctx context.Context) (*process.Cluster, error) {
 	t.Lab.Progress.Say(t.Name, "start", "")
+	if t.FloorBytes > 0 {
+		return t.startFloor(ctx)
+	}
 	if err := t.Lab.Disks.mountCluster(t.Dir, t.Nodes, t.Up); err != nil {
 		return nil, err
 	}

@@ -88,6 +88,18 @@ func StartCluster(ctx context.Context, dyno []string, nodes int, dir string, mor
 	return c, nil
 }
 
+// StartServer is StartCluster for a command that chooses its own ports. The nodes cannot be restarted.
+func StartServer(ctx context.Context, cmd *exec.Cmd) (c *Cluster, err error) {
+	c = &Cluster{}
+	if c.Up, err = proc.Up(ctx, cmd, c); err != nil {
+		return nil, err
+	}
+	if err := c.adoptNodes(); err != nil {
+		return nil, errors.Join(err, c.Stop())
+	}
+	return c, nil
+}
+
 // SettingsArgs writes the node settings to a file in dir and returns the `dyno up` arguments that refer to the file.
 func SettingsArgs(dir, settings string) ([]string, error) {
 	dir, err := filepath.Abs(dir) // a node may have another working directory
@@ -216,6 +228,8 @@ type Total struct {
 	Use  Usage    // sum over all nodes
 	Each []Usage  // by node index
 	Seen Counters // broker metrics; set only by the Sample method
+	// Switches counts the context switches of all nodes. It is set only by the Sample method.
+	Switches uint64
 }
 
 // Used returns the resource usage of the nodes. It queries only the kernel, not the nodes.
@@ -241,6 +255,7 @@ func (c *Cluster) Sample(ctx context.Context, client *http.Client) (Total, error
 	}
 	t.Seen = Counters{}
 	for _, n := range c.Nodes {
+		t.Switches += contextSwitches(n.PID)
 		if n.Admin == "" {
 			continue // a broker other than dyno, which has no metrics endpoint
 		}

@@ -62,6 +62,17 @@ func PeakRSS(pid int) (int64, error) {
 	return int64(status.VmHWM), err
 }
 
+// contextSwitches returns how often the living threads of a process have left a CPU, voluntarily or not.
+func contextSwitches(pid int) (switches uint64) {
+	threads, _ := procfs.AllThreads(pid) // ReadUsage reports a process that has exited.
+	for _, thread := range threads {
+		if status, err := thread.NewStatus(); err == nil {
+			switches += status.TotalCtxtSwitches()
+		}
+	}
+	return switches
+}
+
 // cpuClock reads the CPU-time clock of a process, which covers all threads, including exited ones. /proc/pid/stat has
 // the same value, but its resolution is 10 ms rather than 1 ns. The clock ID is computed as the C library does in
 // clock_getcpuclockid(3).

@@ -1,0 +1,33 @@
+package lab
+
+import (
+	"context"
+	"path/filepath"
+
+	"dyno/bench/internal/floor"
+	"dyno/bench/internal/process"
+)
+
+// These are the largest sizes of a floor node's log. The floor writes its logs before it starts, which takes long on a
+// limited disk.
+const floorBytesMax, floorBytesLimited = 256 << 20, 32 << 20
+
+// FloorTrial returns a Trial that puts a load on the floor. Its logs are at most half as large as the given WAL budget.
+// The records are verified during the load, because the floor overwrites them.
+func (b *CellEnv) FloorTrial(nodes int, spec LoadSpec, walBudget int64) *Trial {
+	spec.Live = true
+	t := b.Trial(nodes, spec)
+	t.Dir = filepath.Join(b.Dir, "floor")
+	t.FloorBytes = int(min(walBudget>>21<<20, floorBytesMax))
+	if !b.Lab.Opt.Disk.IsZero() {
+		t.FloorBytes = min(t.FloorBytes, floorBytesLimited)
+	}
+	return t
+}
+
+func (t *Trial) startFloor(ctx context.Context) (*process.Cluster, error) {
+	if err := t.Lab.Disks.MountNodes(t.Dir, t.Nodes); err != nil {
+		return nil, err
+	}
+	return floor.Start(ctx, t.Lab.Child, floor.Config{Dir: t.Dir, Nodes: t.Nodes, RingBytes: t.FloorBytes})
+}
