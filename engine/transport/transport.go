@@ -63,7 +63,7 @@ type Transport interface {
 }
 
 // Handler receives incoming messages and reports of dropped messages. It is called from several goroutines, but never
-// from within Send. It must not block.
+// from within Send. It may call Send, and must not block.
 type Handler interface {
 	// Receive delivers messages from a node. The transport may reuse the slice after Receive returns. The handler may
 	// keep the data that the messages point to, but must not modify it.

@@ -29,7 +29,13 @@ func (c *conn) Read(p []byte) (int, error) {
 }
 
 func (c *conn) Write(p []byte) (int, error) {
-	n, err := c.out.write(p)
+	n, err := c.out.write(p, true)
+	return n, c.wrap("write", err)
+}
+
+// TryWrite writes as much of p as fits into the window.
+func (c *conn) TryWrite(p []byte) (int, error) {
+	n, err := c.out.write(p, false)
 	return n, c.wrap("write", err)
 }
 
@@ -110,7 +116,7 @@ func (s *stream) read(p []byte) (int, error) {
 	return s.unread.Read(p)
 }
 
-func (s *stream) write(p []byte) (written int, err error) {
+func (s *stream) write(p []byte, wait bool) (written int, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	defer func() {
@@ -127,7 +133,7 @@ func (s *stream) write(p []byte) (written int, err error) {
 		s.writing = false
 		s.writer.changed.Broadcast()
 	}()
-	for written < len(p) {
+	for written < len(p) && (wait || s.room() > 0) {
 		if err := s.await(&s.writer, func() bool { return s.room() > 0 }); err != nil {
 			return written, err
 		}

@@ -98,11 +98,12 @@ func isBacklog(e transport.Envelope) bool { return e.Message.Reject && len(e.Mes
 func (r *router) pace(n *neighbor, batch []transport.Envelope) {
 	p := &n.pacer
 	p.mu.Lock()
-	defer p.mu.Unlock()
 	if len(p.queue) == 0 && (!n.answersPings.Load() || !slices.ContainsFunc(batch, isBacklog)) {
+		p.mu.Unlock() // The transport may write the batch at once. Only the order within a group matters.
 		n.sentCurrent.Add(r.forward(n, transport.Bulk, batch))
 		return
 	}
+	defer p.mu.Unlock()
 	if len(p.queue) == 0 && time.Since(p.pingedAt) > baseWindow {
 		p.queued, p.rate, p.calm, p.futile, p.doublings = map[ids.GroupID]*queuedGroup{}, 0, restartAfter, 0, 0
 	}

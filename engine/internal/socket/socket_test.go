@@ -62,3 +62,21 @@ func TestErrorsAreThoseOfPackageNet(t *testing.T) {
 		}
 	}
 }
+
+func TestTryWriteStopsAtAFullSocket(t *testing.T) {
+	client, server := connect(t)
+	w, chunk, total := NewTryWriter(client), make([]byte, callBytesMax), 0
+	for n := -1; n != 0; total += n {
+		var err error
+		if n, err = w.TryWrite(chunk); err != nil {
+			t.Fatal(err)
+		}
+	}
+	client.Close()
+	if got, err := io.Copy(io.Discard, server); err != nil || got != int64(total) || total == 0 {
+		t.Errorf("%d bytes have arrived, but %d were written (%v)", got, total, err)
+	}
+	if _, err := w.TryWrite(chunk); !errors.Is(err, net.ErrClosed) {
+		t.Errorf("a write after Close: %v", err)
+	}
+}

@@ -20,6 +20,7 @@
 //	                                                          ▼
 //	writer, one per (peer, lane) that has queued messages or a connection:
 //	  lane.go: connect, take the whole queue → encode.go: frames → outbound.go: writev
+//	  while the writer sleeps, Send writes small messages itself, without waiting
 //	acceptor: accept.go → handshake.go → inbound.go
 //	reader, one per accepted connection: socket → slab.go → decode.go → Receive;
 //	  calls Down when a control lane closes, if the handler is an Observer

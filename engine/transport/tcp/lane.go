@@ -3,6 +3,7 @@ package tcp
 import (
 	"math/rand/v2"
 	"runtime/pprof"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -20,6 +21,9 @@ import (
 //
 // When the connection breaks, the messages that the writer has taken but not written are dropped and reported. Messages
 // still in the queue wait for the next connection.
+//
+// While the writer sleeps, a sender of a few small messages writes them itself, which saves a wake-up. The sender never
+// waits: it leaves the bytes that the socket does not accept to the writer.
 type lane struct {
 	queue
 	t    *Transport
@@ -28,6 +32,9 @@ type lane struct {
 
 	connected     atomic.Bool
 	trimRequested atomic.Bool // tells the writer to free its message slices; see TrimMemory
+
+	lending sync.Mutex // held by a sender that writes, and to change the field idle
+	idle    *outbound  // the connection while the writer sleeps, and has lent the connection and the field w
 
 	w struct { // owned by the writer; queue.running ensures that only one writer runs at a time
 		enc     encoder
@@ -45,15 +52,66 @@ func newLane(t *Transport, p *peer, kind transport.Lane) *lane {
 
 // send queues a batch, and reports the messages that do not fit as dropped.
 func (l *lane) send(batch []transport.Envelope) {
-	n, start := l.put(batch)
-	if start && !l.t.spawn(l.write) {
+	n, todo := l.put(batch)
+	if todo == startWriter && !l.t.spawn(l.write) {
 		return // the transport was closed concurrently, so there is no writer
+	}
+	if todo == writeOrWake && !l.writeNow() {
+		l.signal()
 	}
 	if n == len(batch) {
 		return
 	}
 	l.t.count.overflowed.Add(uint64(len(batch) - n))
 	l.t.reports.Add(l.peer.id, len(batch)-n, func(i int) *transport.Envelope { return &batch[n+i] })
+}
+
+// senderBytesMax limits what a sender writes itself. For more bytes, a wake-up is cheap beside the write, and the
+// writer can use another processor.
+const senderBytesMax = 32 << 10
+
+// writeNow writes the queued messages on the caller's goroutine. It returns false if the writer has work to do.
+func (l *lane) writeNow() bool {
+	if !l.lending.TryLock() {
+		return false
+	}
+	defer l.lending.Unlock()
+	c := l.idle
+	if c == nil {
+		return false
+	}
+	items := l.takeSmall(l.w.items, senderBytesMax)
+	if items == nil {
+		return false
+	}
+	l.w.items, l.w.enc.inlineMax = nil, inlineAll
+	if c.tryErr = l.writeAll(c.writeWithoutWaiting, items); c.tryErr == nil {
+		l.recycle(items)
+	}
+	if c.tryErr != nil || len(c.unsent) > 0 {
+		l.idle = nil
+	}
+	return l.idle != nil
+}
+
+// sleep waits for messages, and lends the connection to the senders meanwhile. It then finishes their writes.
+func (l *lane) sleep(c *outbound) error {
+	if c.tryWriter != nil {
+		l.setIdle(c)
+	}
+	select {
+	case <-l.wake:
+	case <-c.broken:
+	case <-l.t.ctx.Done():
+	}
+	l.setIdle(nil)
+	return c.writeUnsent()
+}
+
+func (l *lane) setIdle(c *outbound) {
+	l.lending.Lock()
+	defer l.lending.Unlock()
+	l.idle = c
 }
 
 // write is the writer goroutine, which connects to the peer and sends the queued messages.
@@ -137,21 +195,20 @@ func (l *lane) lost(c *outbound, err error) {
 
 // serve writes queued messages until the connection breaks or the transport is closed. It returns only write errors.
 func (l *lane) serve(c *outbound) error {
-	l.w.enc.frameMax, l.w.enc.inlineMax = c.frameMax, inlineBytesMax
-	if c.writev == nil {
-		l.w.enc.inlineMax = inlineAll
-	}
+	l.w.enc.frameMax = c.frameMax
 	for c.connected() && l.t.ctx.Err() == nil {
 		items := l.next()
 		if len(items) == 0 {
-			select {
-			case <-l.wake:
-			case <-c.broken:
-			case <-l.t.ctx.Done():
+			if err := l.sleep(c); err != nil {
+				return err
 			}
 			continue
 		}
-		if err := l.writeAll(c, items); err != nil {
+		l.w.enc.inlineMax = inlineBytesMax
+		if c.writev == nil {
+			l.w.enc.inlineMax = inlineAll
+		}
+		if err := l.writeAll(c.write, items); err != nil {
 			return err
 		}
 		l.recycle(items)
@@ -176,11 +233,11 @@ func (l *lane) next() []item {
 
 // writeAll encodes and writes the messages in rounds of limited size. If a write fails, the messages of that round and
 // of all later rounds are dropped and reported. Some messages of the failed round may still have arrived.
-func (l *lane) writeAll(c *outbound, items []item) error {
+func (l *lane) writeAll(write func(pieces [][]byte) error, items []item) error {
 	enc := &l.w.enc
 	for i := 0; i < len(items); {
 		next := enc.pack(items, i)
-		err := c.write(enc.seal())
+		err := write(enc.seal())
 		if err != nil {
 			enc.reset()
 			l.drop(items, i)

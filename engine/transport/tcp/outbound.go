@@ -15,11 +15,14 @@ import (
 )
 
 // outbound is a dialled connection. It carries one lane (traffic class) to one peer. The lane's writer goroutine owns
-// it.
+// it, unless that goroutine has lent it to a sender.
 type outbound struct {
 	t           *Transport
 	nc          net.Conn
 	writev      func([][]byte) error // writes several slices to nc at once; nil if nc cannot do that
+	tryWriter   socket.TryWriter     // nil if each write to nc may have to wait
+	unsent      []byte               // what writeWithoutWaiting has left
+	tryErr      error                // why writeWithoutWaiting has failed
 	frameMax    int                  // the peer's FrameBytesMax
 	connectedAt time.Time
 	deadline    time.Time     // the write deadline currently set on the socket
@@ -59,6 +62,7 @@ func (t *Transport) dial(to ids.NodeID, lane transport.Lane) (*outbound, error) 
 	if wrapper, ok := nc.(interface{ Unwrap() net.Conn }); ok { // such a wrapper passes writes on unchanged
 		nc = wrapper.Unwrap()
 	}
+	c.tryWriter = socket.NewTryWriter(nc)
 	switch nc := nc.(type) {
 	case *net.TCPConn:
 		c.writev = socket.NewWriter(nc).WriteBuffers
@@ -133,6 +137,34 @@ func (c *outbound) write(pieces [][]byte) error {
 		pieces = pieces[n:]
 	}
 	return nil
+}
+
+// writeWithoutWaiting is like write, but keeps the bytes that the socket does not accept for writeUnsent.
+func (c *outbound) writeWithoutWaiting(pieces [][]byte) error {
+	for _, piece := range pieces {
+		if len(c.unsent) == 0 {
+			c.extendDeadline()
+			n, err := c.tryWriter.TryWrite(piece)
+			if err != nil {
+				return err
+			}
+			c.t.count.writes.Add(1)
+			c.t.count.sentBytes.Add(uint64(n))
+			piece = piece[n:]
+		}
+		c.unsent = append(c.unsent, piece...)
+	}
+	return nil
+}
+
+// writeUnsent finishes what writeWithoutWaiting has begun, or returns the error of that call.
+func (c *outbound) writeUnsent() error {
+	if c.tryErr != nil || len(c.unsent) == 0 {
+		return c.tryErr
+	}
+	pieces := [][]byte{c.unsent}
+	c.unsent = nil
+	return c.write(pieces)
 }
 
 // extendDeadline keeps the write deadline between 7/8 of WriteTimeout and WriteTimeout from now. Setting a deadline

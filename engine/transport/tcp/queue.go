@@ -37,14 +37,23 @@ type queue struct {
 // itemsKeepMax is the capacity above which a slice of queued messages is freed if most of it is unused.
 const itemsKeepMax = 1024
 
+// duty is what the caller of queue.put must do so that its messages are sent.
+type duty uint8
+
+const (
+	noDuty      duty = iota // earlier messages are waiting, and the new ones go with them
+	startWriter             // no writer is running
+	writeOrWake             // the writer may be asleep
+)
+
 // put queues the longest prefix of batch that fits, and returns the length of that prefix. It stops at the first
 // message that does not fit, because Raft has little use for messages after a gap. An empty queue accepts one message
-// of any size. If the boolean result is true, the caller must start a writer.
-func (q *queue) put(batch []transport.Envelope) (n int, start bool) {
+// of any size.
+func (q *queue) put(batch []transport.Envelope) (n int, todo duty) {
 	q.mu.Lock()
+	defer q.mu.Unlock()
 	if q.closed {
-		q.mu.Unlock()
-		return len(batch), false
+		return len(batch), noDuty
 	}
 	first := len(q.waiting) == 0
 	for ; n < len(batch); n++ {
@@ -54,13 +63,14 @@ func (q *queue) put(batch []transport.Envelope) (n int, start bool) {
 		}
 		q.waiting = append(q.waiting, item{batch[n], size})
 	}
-	start = n > 0 && !q.running
-	q.running = q.running || start
-	q.mu.Unlock()
-	if first && n > 0 && !start {
-		q.signal()
+	switch {
+	case n > 0 && !q.running:
+		q.running = true
+		return n, startWriter
+	case n > 0 && first:
+		return n, writeOrWake
 	}
-	return n, start
+	return n, noDuty
 }
 
 func (q *queue) signal() {
@@ -77,6 +87,16 @@ func (q *queue) take(empty []item) []item {
 	defer q.mu.Unlock()
 	full := q.waiting
 	q.waiting = empty[:0]
+	return full
+}
+
+// takeSmall is like take, but returns nil if the queue is empty or holds more than the given bytes.
+func (q *queue) takeSmall(empty []item, bytesMax int64) (full []item) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if len(q.waiting) > 0 && q.size.Bytes() <= bytesMax {
+		full, q.waiting = q.waiting, empty[:0]
+	}
 	return full
 }
 

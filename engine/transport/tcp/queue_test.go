@@ -30,47 +30,32 @@ func TestBackoff(t *testing.T) {
 func TestQueueTakesOneOfAnySize(t *testing.T) {
 	q := testQueue(100)
 	big := []transport.Envelope{appendOf(1, 1, 1000), heartbeat(1, 2, 3)}
-	if n, start := q.put(big); n != 1 || !start {
-		t.Fatal(n, start)
+	if n, todo := q.put(big); n != 1 || todo != startWriter {
+		t.Fatal(n, todo)
 	}
-	if n, start := q.put(big[1:]); n != 0 || start {
-		t.Fatal(n, start)
+	if n, todo := q.put(big[1:]); n != 0 || todo == startWriter {
+		t.Fatal(n, todo)
 	}
 	items := q.take(nil)
 	if n, _ := q.put(big[1:]); n != 0 {
 		t.Fatal("there was room before the writer was done")
 	}
 	q.release(sizeOf(items))
-	if n, start := q.put(big[1:]); n != 1 || start {
-		t.Fatal(n, start)
+	if n, todo := q.put(big[1:]); n != 1 || todo == startWriter {
+		t.Fatal(n, todo)
 	}
 }
 
-// TestQueueWakes checks that put wakes the writer only when the queue becomes non-empty, and not when it starts a new
-// writer.
-func TestQueueWakes(t *testing.T) {
-	q := testQueue(1 << 20)
-	woken := func() bool {
-		select {
-		case <-q.wake:
-			return true
-		default:
-			return false
+// Only the sender that makes the queue non-empty has a duty.
+func TestQueueDuties(t *testing.T) {
+	q, batch := testQueue(1<<20), one(heartbeat(1, 2, 3))
+	for i, want := range []duty{startWriter, noDuty, writeOrWake, noDuty} {
+		if _, got := q.put(batch); got != want {
+			t.Errorf("message %d: duty %d, want %d", i, got, want)
 		}
-	}
-	batch := one(heartbeat(1, 2, 3))
-	q.put(batch)
-	if woken() {
-		t.Error("woken by the message that started the writer")
-	}
-	q.take(nil)
-	q.put(batch)
-	if !woken() {
-		t.Error("not woken by the first message after a take")
-	}
-	q.put(batch)
-	if woken() {
-		t.Error("woken by the second message")
+		if want == noDuty {
+			q.take(nil)
+		}
 	}
 }
 

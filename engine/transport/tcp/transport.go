@@ -83,7 +83,7 @@ func (t *Transport) Start(h transport.Handler) {
 	})
 }
 
-// Send implements transport.Transport. It briefly holds two locks, copies batch, and never waits for the network. After
+// Send implements transport.Transport. It copies batch, may write it at once, and never waits for the network. After
 // Close it drops the batch without calling Unreachable.
 func (t *Transport) Send(to ids.NodeID, lane transport.Lane, batch []transport.Envelope) {
 	if len(batch) == 0 {

@@ -110,6 +110,13 @@ func (c *conn) Read(p []byte) (int, error) {
 	return c.Conn.Read(p)
 }
 
+// TryWrite never waits for the peer. Older commits do not call it.
+func (c *conn) TryWrite(p []byte) (int, error) {
+	n, err := c.Conn.(interface{ TryWrite([]byte) (int, error) }).TryWrite(p)
+	c.host.sent.add(n)
+	return n, err
+}
+
 func (c *conn) Write(p []byte) (int, error) {
 	c.host.waits.Waited(wire.ForPeer)
 	c.host.sent.add(len(p))
