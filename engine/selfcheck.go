@@ -64,6 +64,7 @@ func (n *Node) describeSelf() health.Local {
 	l := health.Local{Stopping: n.life.DrainPhase() != nil, DiskFull: n.log.Full(), Controller: n.meta.Controller()}
 	l.RefusesEntries = n.indexBudget.Refuses()
 	l.ProducersFull = n.replicas.ProducerStats().Percent() >= 100
+	l.FollowerRead = n.replicas.TakeFollowerRead()
 	l.ReplicasMax = int(n.replicasMax.Load())
 	l.Disk.Syncs, l.Disk.Bytes, l.Disk.Time = n.log.Work()
 	l.Clients.Received, l.Clients.Sent = n.front.Traffic()

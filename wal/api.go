@@ -55,6 +55,9 @@ type Append struct {
 	// LastSync is the log's most recent sync, and is set before Done is called. If Sync is true and Done reports no
 	// error, it is the sync that made the last of the records durable.
 	LastSync SyncTime
+	// LogIdle is set before Done is called. It says that the log has no other work, so that Done may do the work that
+	// has waited for the Append. Done must still not wait for the log.
+	LogIdle bool
 
 	sums     []uint32             // crc32c of each record's Data; set by Submit
 	few      [4]uint32            // backing array of the sums field for a small Append

@@ -409,6 +409,7 @@ func (w *flusher) acknowledge() {
 		return
 	}
 	more := w.l.queue.written(w.queuedBytes) || len(w.acks) > 1
+	idle := !more && w.l.queue.idle()
 	w.queuedBytes = 0
 	failed := w.l.Err()
 	for i := range w.acks {
@@ -417,7 +418,7 @@ func (w *flusher) acknowledge() {
 			err = failed
 		}
 		if done := w.acks[i].a.Done; done != nil {
-			w.acks[i].a.LastSync = w.lastSync
+			w.acks[i].a.LastSync, w.acks[i].a.LogIdle = w.lastSync, idle
 			done(err)
 		}
 	}

@@ -54,14 +54,14 @@ func TestProposalsGatherBehindAnAppend(t *testing.T) {
 // it reports that no append is in flight.
 func TestGatheredProposalsAreNotForgotten(t *testing.T) {
 	b := mailbox{wake: make(chan struct{}, 1), max: 1 << 20}
-	b.setAppending(true)
+	b.endPass(true, true)
 	if err := b.propose(new(Group), &replica.Proposal{Data: []byte("gathered")}); err != nil {
 		t.Fatal(err)
 	}
 	if len(b.wake) != 0 {
 		t.Error("a proposal behind an append woke the worker")
 	}
-	b.setAppending(false)
+	b.endPass(false, true)
 	if len(b.wake) != 1 {
 		t.Error("the worker was not woken for the queued proposals")
 	}

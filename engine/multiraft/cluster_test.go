@@ -61,8 +61,8 @@ func newCluster(t *testing.T, seed uint64, groups int, quietTicks ...int) *clust
 
 func (c *cluster) start(n *node) {
 	n.wire = c.net.Node(n.id)
-	cfg := Config{Node: n.id, Log: n.log, Transport: n.wire, Workers: 2, TailBytes: 4096, SendBytesMax: 512,
-		Replica: replica.Config{QuietTicks: c.quiet}}
+	cfg := Config{Node: n.id, Log: unborrowedLog{n.log, c.t}, Transport: n.wire, Workers: 2, TailBytes: 4096,
+		SendBytesMax: 512, Replica: replica.Config{QuietTicks: c.quiet}}
 	if c.change != nil {
 		c.change(&cfg)
 	}

@@ -12,7 +12,8 @@
 //   - W workers. A group is permanently assigned to worker (id mod W). Only that worker accesses the group's replica
 //     and state machine, and only that worker writes to the group's view of the log. A worker sleeps until something
 //     arrives in its mailbox, and then processes the whole mailbox in one pass. The code calls such a pass a drain.
-//     Workers poll only in an experiment (Config.Poll).
+//     Another goroutine may run a drain for an idle worker; see borrow.go. Workers poll only in an experiment
+//     (Config.Poll).
 //   - One ticker. It sleeps without a timer while no group needs ticks and there are no other nodes. A single-member
 //     group with a leader needs no ticks. Neither does a quiet group, which is an idle group that has stopped its
 //     heartbeats. One node monitor watches the other nodes on behalf of all groups.
@@ -20,11 +21,10 @@
 //   - For each worker, at most two goroutines that read the disk for peers that are catching up, one that waits for
 //     their rate limit (readahead.go), and one that waits until old entries may be appended (backlog.go).
 //
-// When an append completes, the log's flusher goroutine only notifies the worker. The worker does all further work.
-//
 // There is no batching timer. Proposals that arrive while a worker or the disk is busy form the next batch, so batches
-// grow with the load and a single record never waits. A design that flushes on a timer or at N entries is better only
-// if one partition has more than N concurrent writers (see results/20261128.02-batching-part).
+// grow with the load and a single record waits only if the log spaces its commits on a limited disk. A design that
+// flushes on a timer or at N entries is better only if one partition has more than N concurrent writers (see
+// results/20261128.02-batching-part).
 //
 // # Invariants
 //

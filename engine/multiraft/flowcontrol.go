@@ -43,6 +43,7 @@ const (
 // peer holds a worker's outgoing messages for one node, and its send window.
 type peer struct {
 	lanes       [transport.Lanes][]transport.Envelope
+	urgent      bool    // the batch of appends has a message that cannot wait; see commitnotices.go
 	sent, acked volume  // cumulative
 	promised    int64   // bytes from the disk that Raft has received and not yet sent
 	silent      int     // ticks with unacknowledged bytes since the last acknowledgement
@@ -141,6 +142,9 @@ func (g *Group) fromDisk(m *raftpb.Message) bool { return !g.log.InMemory(ids.Lo
 
 func (p *peer) queue(g *Group, m *raftpb.Message) {
 	lane := transport.LaneOf(m)
+	if lane == transport.Bulk && !g.canWait(m) {
+		p.urgent = true
+	}
 	p.lanes[lane] = append(p.lanes[lane], transport.Envelope{Group: g.spec.Group, Message: *m})
 }
 

@@ -52,6 +52,8 @@ type mailbox struct {
 	in        inbox
 	filled    bool // the worker was woken since it last emptied the mailbox
 	appending bool // the worker has a log append in flight; see gatherBytes
+	idle      bool // the worker sleeps, and has no work left over; see borrow.go
+	lent      bool // another goroutine runs the worker, and wakes the worker's goroutine afterwards if necessary
 	closed    bool // the worker has exited
 	max       int64
 	propMax   int64 // see Config.ProposalBytesMax
@@ -77,15 +79,27 @@ func (b *mailbox) put(add func(in *inbox)) bool {
 }
 
 func (b *mailbox) unlockAndWake() {
-	was := b.filled
-	b.filled = true
+	asleep := !b.filled && !b.lent
+	b.filled, b.idle = true, false
 	b.mu.Unlock()
-	if !was {
+	if asleep {
 		select {
 		case b.wake <- struct{}{}:
 		default:
 		}
 	}
+}
+
+// borrow lets the caller run the worker until it calls endPass. It fails unless the worker is idle and the mailbox is
+// empty.
+func (b *mailbox) borrow() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if !b.idle || len(b.in.props) > 0 {
+		return false
+	}
+	b.idle, b.lent = false, true
+	return true
 }
 
 func (b *mailbox) call(f func()) bool {
@@ -177,15 +191,20 @@ func (b *mailbox) take(empty inbox, leave bool) inbox {
 // wakeUp wakes the worker without queuing anything.
 func (b *mailbox) wakeUp() { b.put(func(*inbox) {}) }
 
-// setAppending records whether the worker has an append in flight. If no append is in flight and proposals are queued,
-// setAppending wakes the worker.
-func (b *mailbox) setAppending(held bool) {
+// endPass records whether the worker has an append in flight, and whether it is idle. It wakes the worker for work that
+// has arrived while the worker was lent, and for proposals that no longer wait for an append.
+func (b *mailbox) endPass(appending, idle bool) {
 	b.mu.Lock()
-	b.appending = held
-	if !held && len(b.in.props) > 0 {
+	due := !appending && len(b.in.props) > 0
+	if b.lent && b.filled {
+		due, b.filled = true, false // nobody has woken the worker yet
+	}
+	b.appending, b.lent = appending, false
+	if due {
 		b.unlockAndWake()
 		return
 	}
+	b.idle = idle && !b.filled
 	b.mu.Unlock()
 }
 

@@ -411,7 +411,9 @@ func (h handler) Receive(from ids.NodeID, batch []transport.Envelope) {
 			continue
 		}
 		g.learnAddress(ids.ReplicaID(e.Message.From), from)
-		g.w.box.message(g, &e.Message)
+		if len(batch) > 1 || !g.w.tryAcknowledge(g, &e.Message) {
+			g.w.box.message(g, &e.Message)
+		}
 	}
 }
 

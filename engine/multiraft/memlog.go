@@ -45,6 +45,7 @@ func (l *MemoryLog) Submit(a *wal.Append) error {
 	}
 	l.write(a)
 	l.mu.Unlock()
+	a.LogIdle = false
 	a.Done(nil)
 	return nil
 }
@@ -75,6 +76,7 @@ func (l *MemoryLog) Release(n int) {
 		a := l.held[0]
 		l.held = l.held[1:]
 		l.write(a)
+		a.LogIdle = len(l.held) == 0
 		l.mu.Unlock()
 		a.Done(nil)
 		n--

@@ -21,6 +21,7 @@ func (w *worker) trimMemory() {
 	w.in, w.free, w.touched = inbox{}, nil, nil
 	w.out.Records = slices.Clone(w.out.Records)
 	w.box.trimMemory()
+	w.sendNotices()
 	for _, p := range w.peers {
 		p.lanes = [transport.Lanes][]transport.Envelope{}
 	}

@@ -36,7 +36,9 @@ func (w *worker) newBatch() *batch {
 	b.append.Done = func(err error) {
 		b.err = err
 		w.m.queued.Add(-b.bytes)
-		w.box.stored(b)
+		if !b.append.LogIdle || !w.tryComplete(b) {
+			w.box.stored(b)
+		}
 	}
 	return b
 }
@@ -54,7 +56,7 @@ func (b *batch) clear() {
 	b.append.Records, b.stored, b.calls, b.err = b.append.Records[:0], b.stored[:0], b.calls[:0], nil
 }
 
-func (w *worker) release(b *batch) {
+func (w *worker) recycle(b *batch) {
 	b.clear()
 	if len(w.free) < freeMax {
 		w.free = append(w.free, b)

@@ -37,7 +37,7 @@ func (w *worker) failBatch(b *batch) {
 	for _, f := range b.calls {
 		f()
 	}
-	w.release(b)
+	w.recycle(b)
 }
 
 func (w *worker) stopAll(err error) {

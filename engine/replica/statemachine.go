@@ -47,13 +47,13 @@ type Proposal struct {
 	Term  ids.Term
 }
 
-// Waiter receives the outcome of one proposal. Proposed is called once, on the worker goroutine, and must not block. A
+// Waiter receives the outcome of one proposal. Proposed is called once, by the group's worker, and must not block. A
 // nil error means that the condition that Proposal.Wait selects is met. After ErrNotLeader, ErrStopped or a log failure
 // the outcome is unknown: the entry may still be committed later.
 type Waiter interface{ Proposed(p *Proposal, err error) }
 
-// StateMachine is the state that a group replicates. All methods run on the group's worker goroutine and must not block
-// or do I/O.
+// StateMachine is the state that a group replicates. The group's worker calls one method at a time, not always on the
+// same goroutine. The methods must not block or do I/O.
 type StateMachine interface {
 	// Stamp validates p and fills in the base offset and leader epoch in p.Data, before p is appended to the log. It is
 	// called only while this replica is the leader in the given term. The validation must take into account all

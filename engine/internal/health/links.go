@@ -27,12 +27,13 @@ type neighbor struct {
 	id ids.NodeID
 
 	// The router uses these fields without a lock.
-	via            atomic.Int32 // the bridge, or 0
-	sent, received atomic.Int64 // the bytes of entries and snapshots in the current second
-	sentCurrent    atomic.Int64 // the part of those bytes that is no backlog
-	roundTrip      atomic.Int64 // a copy of meter.last
-	answersPings   atomic.Bool
-	pacer          pacer
+	via             atomic.Int32 // the bridge, or 0
+	sent, received  atomic.Int64 // the bytes of entries and snapshots in the current second
+	sentCurrent     atomic.Int64 // the part of those bytes that is no backlog
+	roundTrip       atomic.Int64 // a copy of meter.last
+	answersPings    atomic.Bool
+	noFollowerReads atomic.Bool // a copy of the flag in the report
+	pacer           pacer
 
 	// View.mu guards the other fields.
 	report      report // the newest; its run is 0 for an older dyno

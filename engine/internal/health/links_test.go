@@ -138,3 +138,26 @@ func TestOutdated(t *testing.T) {
 		})
 	}
 }
+
+func TestAwaitsCommits(t *testing.T) {
+	inMesh(t, 3, func(t *testing.T, m *mesh) {
+		view, follower := m.nodes[0].view, m.nodes[1]
+		want := func(when string, node ids.NodeID, awaits bool) {
+			if view.AwaitsCommits(node) != awaits {
+				t.Errorf("%s: node %d awaits commits: %v", when, node, !awaits)
+			}
+		}
+		want("without consumers", 2, false)
+		follower.local.FollowerRead = true
+		m.run(2 * heartbeat)
+		follower.local.FollowerRead = false
+		want("after a read", 2, true)
+		want("after a read", 3, false)
+		m.run(followerReadsFor - time.Second)
+		want("between reads", 2, true)
+		m.nodes[2].downgrade()
+		m.run(2 * time.Second)
+		want("long after a read", 2, false)
+		want("with an older dyno", 3, true)
+	})
+}

@@ -51,6 +51,7 @@ const (
 	largeLostToYou // the receiver answers no large pings of the sender
 	commitsLate    // see View.NoteLateCommit
 	refusesEntries
+	noFollowerReads // see View.AwaitsCommits
 )
 
 func (f flags) has(flag flags) bool { return f&flag != 0 }

@@ -245,6 +245,7 @@ func (v *View) onHeartbeat(from ids.NodeID, data []byte, direct bool) (urgent bo
 	urgent = r.has(diskFull) && !n.report.has(diskFull)
 	n.accept(&r)
 	n.answersPings.Store(n.reports())
+	n.noFollowerReads.Store(n.report.has(noFollowerReads))
 	if n.heard, n.used = now, now; !direct {
 		return urgent
 	}

@@ -28,6 +28,8 @@ const (
 	catchingUpFor = 2 * time.Second
 	// refreshEvery is the shortest time between two updates of the view. It is half of the heartbeat interval.
 	refreshEvery = 100 * time.Millisecond
+	// followerReadsFor is how long a node awaits commits after a consumer has read from one of its followers.
+	followerReadsFor = time.Minute
 	// forgetAfter is how long the view keeps a removed node after the last heartbeat in either direction.
 	forgetAfter = time.Minute
 )
@@ -53,6 +55,7 @@ type Local struct {
 	RefusesEntries     bool // see State
 	ProducersFull      bool // the budget for producers is used up
 	ReplicasMax        int  // how many replicas fit into the memory; 0 if there is no limit
+	FollowerRead       bool // a consumer has read from a follower since the last description
 	Controller         ids.NodeID
 	Disk               DiskTotals
 	Clients            Traffic
@@ -167,6 +170,7 @@ type View struct {
 	measuredAt           time.Time
 	diskJudge, linkJudge judge
 	lateCommitAt         time.Time
+	followerReadAt       time.Time
 	withdrawal           withdrawal
 	scratch              []State
 }
@@ -202,6 +206,13 @@ func (v *View) Of(node ids.NodeID) State {
 	b, registered := v.cfg.Image().Broker(node)
 	s.Fenced, s.Draining = !registered || b.Fenced, registered && b.Draining
 	return s
+}
+
+// AwaitsCommits implements multiraft.Config.AwaitsCommits. It returns false only for a node that has reported that no
+// consumer reads from its followers. It takes no lock.
+func (v *View) AwaitsCommits(node ids.NodeID) bool {
+	n := v.find(node)
+	return n == nil || !n.noFollowerReads.Load()
 }
 
 // All returns the health of this node and of the nodes that it exchanges heartbeats with.
@@ -323,12 +334,16 @@ func (v *View) describeSelf(local *Local, now time.Time) {
 		v.outdated.Store(new(err))
 	}
 	v.checkRecovery(now)
+	if local.FollowerRead {
+		v.followerReadAt = now
+	}
 	backlogAt := time.Duration(v.backlogAt.Load())
 	v.own.replicasMax = int64(local.ReplicasMax)
 	v.own.flags = flagIf(local.Stopping, stopping) | flagIf(local.DiskFull, diskFull) |
 		flagIf(local.ReplicasMax > 0, limitsReplicas) | flagIf(v.withdrawal.cause != nil, slow|withdrawn) |
 		flagIf(now.Sub(v.lateCommitAt) < overloadMemory, commitsLate) | flagIf(local.RefusesEntries, refusesEntries) |
 		flagIf(!local.ProducersFull, producersFit) | flagIf(local.ProducersFull, producersFull) |
+		flagIf(now.Sub(v.followerReadAt) >= followerReadsFor, noFollowerReads) |
 		flagIf(v.diskJudge.slow || v.linkJudge.slow, slow) | flagIf(v.Outdated() != nil, outdated) |
 		flagIf(backlogAt != 0 && now.Sub(v.started)-backlogAt < catchingUpFor, catchingUp)
 }

@@ -67,7 +67,8 @@ type Spec struct {
 // updated and removed only after Attach, and each replica by only one goroutine at a time. If there are damaged
 // replicas, one goroutine must make all calls other than Remove.
 type Manager struct {
-	removals atomic.Int64
+	removals     atomic.Int64
+	followerRead atomic.Bool // see TakeFollowerRead
 
 	cfg Config
 
@@ -87,6 +88,9 @@ type Manager struct {
 	peak    shrink.Peak // of byGroup
 	damaged map[ids.GroupID]*Damaged
 }
+
+// TakeFollowerRead reports whether a consumer has read from a follower since the last call.
+func (m *Manager) TakeFollowerRead() bool { return m.followerRead.Swap(false) }
 
 // NewManager returns a Manager without replicas. The configuration is passed later, to Attach, because a starting node
 // must answer lookups before its WAL is open.

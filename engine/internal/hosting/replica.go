@@ -100,6 +100,9 @@ func (r *Replica) AppliedIndex() ids.LogIndex {
 
 // Read implements kafka.Partition.
 func (r *Replica) Read(args partition.ReadArgs) (partition.ReadResult, error) {
+	if !r.leads() && !r.manager.followerRead.Load() {
+		r.manager.followerRead.Store(true)
+	}
 	if _, end := r.Files.End(); args.Offset < end {
 		r.manager.cfg.Storage.beginRead()
 		defer r.manager.cfg.Storage.endRead()
