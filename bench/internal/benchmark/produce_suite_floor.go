@@ -19,9 +19,15 @@ const (
 	floorWindow = 3 * time.Second
 )
 
+// floorProducersMax is the number of producers above which the floor's own loop would be the cost; see package floor.
+const floorProducersMax = 64
+
 // measureFloor puts the loads of a finished repetition on the floor, and adds the floor's values to that repetition. A
 // failure of the floor says nothing about dyno, so it only leaves a note.
 func (s *suite) measureFloor(ctx context.Context, b *lab.CellEnv) error {
+	if s.cfg.Producers > floorProducersMax {
+		return nil
+	}
 	t := b.FloorTrial(s.cfg.Nodes, s.cfg.spec(), s.cfg.WALBudget)
 	t.Name = "the floor"
 	err := t.WithCluster(ctx, func(ctx context.Context, c *process.Cluster) error {

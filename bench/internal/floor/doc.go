@@ -12,6 +12,8 @@
 // an index on the disk. A node's log is a ring in one file, with a copy in memory that serves the fetches. A consumer
 // that falls behind by the whole ring finds its records deleted, as it would after retention.
 //
+// Each step visits all connections of the node, so the floor is a floor only for a few dozen clients.
+//
 // The threads share one process, and their system calls bypass the Go scheduler. The floor is no broker: it closes a
 // connection on any request that the lab's load generator does not send.
 package floor

@@ -97,6 +97,11 @@ func TestAcknowledgementNeedsTwoCopies(t *testing.T) {
 	}
 	stepUntil(follower, stored(follower))
 	stepUntil(leader, func() bool { return len(leader.clients[0].replies) == 0 })
+	fetch := &kmsg.FetchRequest{MinBytes: 1000, Topics: []kmsg.FetchRequestTopic{{Topic: "t",
+		Partitions: []kmsg.FetchRequestTopicPartition{{}}}}}
+	if got, want := leader.missingBytes(fetch), int64(1000-batchHeaderBytes-len(value)); got != want {
+		t.Errorf("a fetch waits for %d more bytes, want %d", got, want)
+	}
 	conn.SetReadDeadline(time.Now().Add(time.Minute))
 	if _, err := conn.Read(make([]byte, 1)); err != nil {
 		t.Errorf("no response after two nodes have the batch: %v", err)

@@ -39,8 +39,9 @@ type reply struct {
 	// These are the lengths of the node's stream that must be synced on this node, and on a majority.
 	synced, committed int64
 
-	fetch    *kmsg.FetchRequest // if set, the response is built once there are records, or at the deadline
+	fetch    *kmsg.FetchRequest // if set, the response is built once it has its MinBytes, or at the deadline
 	deadline time.Time
+	enoughAt int64 // the committed length of the stream below which the fetch cannot have its MinBytes
 }
 
 // readRequests reads from a client, and handles all complete requests.
@@ -134,7 +135,7 @@ func (n *node) queueReplies(c *client) {
 		parts := [][]byte{kbin.AppendInt32(make([]byte, sizeBytes, 256), r.correlation)}
 		if r.fetch == nil {
 			parts[0] = r.response.AppendTo(parts[0])
-		} else if n.hasRecords(r.fetch) || !time.Now().Before(r.deadline) {
+		} else if n.fetchIsDue(r) {
 			parts = n.appendFetchResponse(parts, r.fetch)
 		} else {
 			break

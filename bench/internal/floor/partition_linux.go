@@ -3,6 +3,7 @@ package floor
 import (
 	"encoding/binary"
 	"sort"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kbin"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -108,16 +109,34 @@ func (n *node) find(topic string, asked *kmsg.FetchRequestTopicPartition) readab
 	return readable{highWatermark: p.offsetOf(end), batches: p.batches[first:end]}
 }
 
-// hasRecords reports whether a fetch finds a record or an error.
-func (n *node) hasRecords(q *kmsg.FetchRequest) bool {
+// missingBytes returns how many more bytes a fetch waits for. A fetch with an error does not wait.
+func (n *node) missingBytes(q *kmsg.FetchRequest) int64 {
+	missing := int64(q.MinBytes)
 	for _, topic := range q.Topics {
 		for i := range topic.Partitions {
-			if found := n.find(topic.Topic, &topic.Partitions[i]); found.code != 0 || len(found.batches) > 0 {
-				return true
+			found := n.find(topic.Topic, &topic.Partitions[i])
+			for k := 0; k < len(found.batches) && missing > 0; k++ {
+				missing -= int64(found.batches[k].size)
+			}
+			if found.code != 0 || missing <= 0 {
+				return 0
 			}
 		}
 	}
-	return false
+	return missing
+}
+
+// fetchIsDue reports whether a fetch has waited enough. It looks at the partitions again only after the stream has
+// grown by the missing bytes.
+func (n *node) fetchIsDue(r *reply) bool {
+	if committed := n.committed(); committed >= r.enoughAt {
+		missing := n.missingBytes(r.fetch)
+		if missing <= 0 {
+			return true
+		}
+		r.enoughAt = committed + missing
+	}
+	return !time.Now().Before(r.deadline)
 }
 
 // appendFetchResponse encodes version 4 of the response. It continues the last part, and refers to the batches in the

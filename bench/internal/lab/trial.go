@@ -216,6 +216,8 @@ func (t *Trial) MarkInvalid(rep *record.Repetition, m TrialResult) {
 	case status != record.Failed && m.replicaDiff != "":
 		status, problem = record.Failed, "the replicas differ: "+m.replicaDiff
 	case status != record.OK:
+	case t.floorSkippedReads(&res.Report):
+		status, problem = record.Invalid, "the consumer fell behind by the floor's whole log"
 	case by == loadgen.BottleneckGenerator:
 		status, problem = record.Invalid, "the generator was the bottleneck: "+res.Detail.Why
 	case t.Spec.Rate > 0 && by != loadgen.BottleneckNone:
