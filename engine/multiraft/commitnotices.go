@@ -11,11 +11,11 @@ import (
 // for it. Unless Config.AwaitsCommits says otherwise, notices therefore stay in the peer's batch until the next append
 // to that peer, or until the next tick. No message is dropped or reordered.
 
-// canWait reports whether m is a commit notice that the next tick may send. An append that begins below the commit
-// index probes a follower that lags. The node itself reads the metadata group and the essential groups.
-func (g *Group) canWait(m *raftpb.Message) bool {
-	empty := m.Type == raftpb.MsgApp && len(m.Entries) == 0 && len(m.Context) == 0
-	return empty && m.Commit <= m.Index && g.ticking && g.flowControlled()
+// canWait reports whether m is a commit notice that the next tick may send. An empty append without a new commit index,
+// or one that begins below that index, probes the follower. Groups without flow control have no links, and never wait.
+func (l *link) canWait(m *raftpb.Message) bool {
+	empty := len(m.Entries) == 0 && len(m.Context) == 0
+	return empty && m.Commit > l.commit && m.Commit <= m.Index && l.group.ticking
 }
 
 // holdsNotices reports whether the peer's batch of appends can wait.

@@ -52,7 +52,7 @@ type Config struct {
 	Listener  events.Listener // default events.Discard
 	Witness   Witness         // may be nil
 	// AwaitsCommits reports whether readers on a node wait for the commits of its followers. If not, those followers
-	// may learn of a commit up to one tick later. It must not block. If it is nil, every node has such readers.
+	// may learn of a commit up to one tick later. It needs SendBytesMax, must not block, and may be nil.
 	AwaitsCommits func(ids.NodeID) bool
 	// Floor, if set, returns true for a group whose replica may have forgotten votes and acknowledged entries.
 	Floor func(ids.GroupID) (Floor, bool)

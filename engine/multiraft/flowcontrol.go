@@ -64,6 +64,7 @@ type link struct {
 	to      uint64       // the follower's replica id
 	last    ids.LogIndex // the last entry that Raft has sent, as far as Raft knows
 	next    ids.LogIndex // the entry that Raft will ask for next
+	commit  uint64       // the commit index of the last append
 	marks   []mark       // in ascending order
 	held    *raftpb.Message
 	queued  bool // the link is in peer.waiting or in peer.backlog.waiting
@@ -111,7 +112,7 @@ func (w *worker) sendAppend(g *Group, p *peer, m *raftpb.Message) {
 	if l == nil || l.peer != p {
 		// A partition without records needs no link.
 		if len(m.Entries) == 0 || m.Index == 0 && !g.isBacklog(1, backlogBegins) {
-			p.queue(g, m)
+			p.queue(g, m, false)
 			return
 		}
 		g.links = slices.DeleteFunc(g.links, func(l *link) bool { return l.to == m.To || g.nodeOf(l.to) == 0 })
@@ -140,9 +141,9 @@ func (w *worker) sendAppend(g *Group, p *peer, m *raftpb.Message) {
 
 func (g *Group) fromDisk(m *raftpb.Message) bool { return !g.log.InMemory(ids.LogIndex(m.Index) + 1) }
 
-func (p *peer) queue(g *Group, m *raftpb.Message) {
+func (p *peer) queue(g *Group, m *raftpb.Message, canWait bool) {
 	lane := transport.LaneOf(m)
-	if lane == transport.Bulk && !g.canWait(m) {
+	if lane == transport.Bulk && !canWait {
 		p.urgent = true
 	}
 	p.lanes[lane] = append(p.lanes[lane], transport.Envelope{Group: g.spec.Group, Message: *m})
@@ -161,7 +162,8 @@ func (l *link) wait() {
 // send queues an append and charges it to the window.
 func (l *link) send(m *raftpb.Message) {
 	m.Reject = l.lagging && len(m.Entries) > 0
-	l.peer.queue(l.group, m)
+	l.peer.queue(l.group, m, l.canWait(m))
+	l.commit = m.Commit
 	if len(m.Entries) == 0 {
 		return
 	}

@@ -107,6 +107,7 @@ func (r *router) pace(n *neighbor, batch []transport.Envelope) {
 	if len(p.queue) == 0 && time.Since(p.pingedAt) > baseWindow {
 		p.queued, p.rate, p.calm, p.futile, p.doublings = map[ids.GroupID]*queuedGroup{}, 0, restartAfter, 0, 0
 	}
+	passing := make([]transport.Envelope, 0, len(batch))
 	for i, e := range batch {
 		if !isBacklog(e) {
 			n.sentCurrent.Add(dataBytes(batch[i : i+1]))
@@ -115,8 +116,11 @@ func (r *router) pace(n *neighbor, batch []transport.Envelope) {
 			p.add(e)
 			r.v.Paced.Add(1)
 		} else {
-			r.forward(n, transport.Bulk, batch[i:i+1])
+			passing = append(passing, e)
 		}
+	}
+	if len(passing) > 0 { // one call, because the transport may write each batch at once
+		r.forward(n, transport.Bulk, passing)
 	}
 	for p.bytes > queueBytesMax {
 		r.forward(n, transport.Bulk, []transport.Envelope{p.takePiece(math.MaxInt32)})

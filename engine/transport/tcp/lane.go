@@ -23,7 +23,8 @@ import (
 // still in the queue wait for the next connection.
 //
 // While the writer sleeps, a sender of a few small messages writes them itself, which saves a wake-up. The sender never
-// waits: it leaves the bytes that the socket does not accept to the writer.
+// waits: it leaves the bytes that the socket does not accept to the writer. Like the bytes in the socket, those
+// count as sent, and are not reported if the connection breaks.
 type lane struct {
 	queue
 	t    *Transport
@@ -77,7 +78,7 @@ func (l *lane) writeNow() bool {
 	}
 	defer l.lending.Unlock()
 	c := l.idle
-	if c == nil {
+	if c == nil || !c.connected() {
 		return false
 	}
 	items := l.takeSmall(l.w.items, senderBytesMax)
