@@ -1,0 +1,51 @@
+package engine
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"dyno/engine/ids"
+	"dyno/engine/metadata"
+	"dyno/internal/sleep"
+)
+
+// The test's network and disks take no time, so a follower that has not applied a record at once waits for a tick.
+func TestOnlyAFollowerWithConsumersLearnsOfACommitAtOnce(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		racks := []string{"a", "b", "c"}
+		c := newTestCluster(t, 3, noAutoRebalance, func(cfg *Config) { cfg.Rack, racks = racks[0], racks[1:] })
+		topic := &metadata.CreateTopic{Name: "t", ID: ids.TopicID{1}, Partitions: [][]ids.NodeID{{1, 2, 3}}}
+		if _, err := c.nodes[0].meta.Change(c.ctx(), topic); err != nil {
+			t.Fatal(err)
+		}
+		c.produce("t", 0, 10)
+		c.awaitRedirectsTo(3)
+		near := c.client(withoutDelay(t), kgo.ConsumeTopics("t"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
+			kgo.Rack("c"))
+		near.PollRecords(c.ctx(), 10)
+		leader := c.nodes[0].health
+		until(t, "both reports arrive", func() bool { return !leader.AwaitsCommits(2) && leader.AwaitsCommits(3) })
+		highWatermark := func(node int) ids.Offset {
+			return c.nodes[node-1].replicas.Directory.ByID(topic.ID, 0).Offsets().HighWatermark
+		}
+		producer, late := c.client(kgo.DefaultProduceTopic("t"), kgo.ProducerLinger(0)), 0
+		for range 10 {
+			if err := producer.ProduceSync(c.ctx(), kgo.StringRecord("x")).FirstErr(); err != nil {
+				t.Fatal(err)
+			}
+			if synctest.Wait(); highWatermark(3) != highWatermark(1) {
+				t.Fatal("the consumer's node has not learnt of a commit")
+			}
+			if highWatermark(2) < highWatermark(1) {
+				late++
+			}
+			sleep.For(c.ctx(), 7*time.Millisecond) // on the simulated clock
+		}
+		if late < 5 {
+			t.Errorf("a node without consumers got %d of 10 commits at once", 10-late)
+		}
+	})
+}
