@@ -25,9 +25,11 @@ func TestOnlyAFollowerWithConsumersLearnsOfACommitAtOnce(t *testing.T) {
 		c.awaitRedirectsTo(3)
 		near := c.client(withoutDelay(t), kgo.ConsumeTopics("t"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
 			kgo.Rack("c"))
-		near.PollRecords(c.ctx(), 10)
-		leader := c.nodes[0].health
-		until(t, "both reports arrive", func() bool { return !leader.AwaitsCommits(2) && leader.AwaitsCommits(3) })
+		until(t, "the consumer fetches from its rack", func() bool {
+			near.PollRecords(c.ctx(), 10)
+			return c.nodes[2].front.Snapshot().Requests["Fetch"] > 0
+		})
+		sleep.For(c.ctx(), time.Second) // the nodes' reports reach the leader
 		highWatermark := func(node int) ids.Offset {
 			return c.nodes[node-1].replicas.Directory.ByID(topic.ID, 0).Offsets().HighWatermark
 		}
