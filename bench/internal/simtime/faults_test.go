@@ -20,10 +20,11 @@ var faults = []struct{ dir, function, code string }{
 	{"engine/transport/tcp", "(l *lane) writeAll", `switch os2.Args[1] {
 		case "sleep": time2.Sleep(5 * time2.Millisecond)
 		case "tenth": time2.Sleep(105 * time2.Microsecond)
-		case "harmless": time2.Sleep(3 * time2.Microsecond)
 		case "hang": time2.Sleep(time2.Hour)
 		case "spin": for start := time2.Now(); time2.Since(start) == 0; {}
 		}`},
+	{"engine/transport/tcp", "(in *inbound) deliver", `if os2.Args[1] == "harmless" {
+		time2.Sleep(3 * time2.Microsecond) }`},
 	{"wal", "(w *flusher) datasync", `if os2.Args[1] == "stall" {
 		time2.Sleep(150*time2.Millisecond - time2.Duration(time2.Now().UnixNano()%2e9)) }`},
 	{"internal/iosched", "(s *Scheduler) exempt", `_ = time2.Second
@@ -140,13 +141,17 @@ func TestLongSimulatedLatency(t *testing.T) {
 
 // wantRoles checks that the broker reports its roles. Without them, it would have no waits, and so no new ones.
 func wantRoles(t *testing.T, probe Probe) {
-	o, err := probe(t.Context(), wire.Job{Scenario: "group", Seed: 1})
-	if err != nil {
-		t.Fatal(err)
+	var waits []wire.Wait
+	for _, scenario := range []string{"group", "bulk"} {
+		o, err := probe(t.Context(), wire.Job{Scenario: scenario, Seed: 1})
+		if err != nil {
+			t.Fatal(err)
+		}
+		waits = append(waits, o.Waits...)
 	}
 	for role, function := range map[string]string{wire.Worker: "multiraft.", wire.Flusher: "wal.",
 		"Produce": "awaitProduce", "Fetch": "kafka.", "ListOffsets": "kafka.conn.listOffset "} {
-		if !slices.ContainsFunc(o.Waits, func(w wire.Wait) bool {
+		if !slices.ContainsFunc(waits, func(w wire.Wait) bool {
 			return strings.Contains(w.Role, role) && strings.Contains(strings.Join(functionsOf(w), " "), function)
 		}) {
 			t.Errorf("%s has no wait in %s", role, function)
