@@ -67,9 +67,14 @@ func (l *lane) send(batch []transport.Envelope) {
 	l.t.reports.Add(l.peer.id, len(batch)-n, func(i int) *transport.Envelope { return &batch[n+i] })
 }
 
-// senderBytesMax limits what a sender writes itself. For more bytes, a wake-up is cheap beside the write, and the
-// writer can use another processor.
-const senderBytesMax = 32 << 10
+const (
+	// senderBytesMax limits what a sender writes itself. For more bytes, a wake-up is cheap beside the write, and the
+	// writer can use another processor.
+	senderBytesMax = 32 << 10
+	// senderGap is how long after a sender's write the next messages go to the writer, which combines them. It is
+	// several times the duration of a write, so a busy worker spends little of its time in writes.
+	senderGap = 100 * time.Microsecond
+)
 
 // writeNow writes the queued messages on the caller's goroutine. It returns false if the writer has work to do.
 func (l *lane) writeNow() bool {
@@ -77,14 +82,15 @@ func (l *lane) writeNow() bool {
 		return false
 	}
 	defer l.lending.Unlock()
-	c := l.idle
-	if c == nil || !c.connected() {
+	c, now := l.idle, time.Now()
+	if c == nil || !c.connected() || now.Sub(c.triedAt) < senderGap {
 		return false
 	}
 	items := l.takeSmall(l.w.items, senderBytesMax)
 	if items == nil {
 		return false
 	}
+	c.triedAt = now
 	l.w.items, l.w.enc.inlineMax = nil, inlineAll
 	if c.tryErr = l.writeAll(c.writeWithoutWaiting, items); c.tryErr == nil {
 		l.recycle(items)

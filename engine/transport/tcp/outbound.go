@@ -22,6 +22,7 @@ type outbound struct {
 	writev      func([][]byte) error // writes several slices to nc at once; nil if nc cannot do that
 	tryWriter   socket.TryWriter     // nil if each write to nc may have to wait
 	unsent      []byte               // what writeWithoutWaiting has left
+	triedAt     time.Time            // when a sender last wrote
 	tryErr      error                // why writeWithoutWaiting has failed
 	frameMax    int                  // the peer's FrameBytesMax
 	connectedAt time.Time

@@ -8,6 +8,7 @@ import (
 	"dyno/engine/ids"
 	"dyno/engine/transport"
 	"dyno/internal/memnet"
+	"dyno/internal/sleep"
 )
 
 // heldBox is a handler that waits for a channel, which a synctest bubble can tell from a running goroutine.
@@ -45,7 +46,7 @@ func TestSenderWritesItselfAndNeverWaits(t *testing.T) {
 		start(2, held)
 		const messages, size = 100, 10_000
 		for i := range uint64(messages) {
-			synctest.Wait()
+			sleep.For(t.Context(), senderGap)
 			before := sender.count.sentMessages.Load()
 			sender.Send(2, transport.Bulk, one(appendOf(1, i+1, size)))
 			if i == 1 && sender.count.sentMessages.Load() == before {
