@@ -18,10 +18,11 @@ func (l *link) canWait(m *raftpb.Message) bool {
 	return empty && m.Commit > l.commit && m.Commit <= m.Index && l.group.ticking
 }
 
-// holdsNotices reports whether the peer's batch of appends can wait.
+// holdsNotices reports whether the peer's batch of appends can wait. It cannot while the worker writes: the peer
+// is then likely to be busy too, and a notice makes the peer pass on its gathered proposals sooner; see gatherBytes.
 func (w *worker) holdsNotices(node ids.NodeID, p *peer) bool {
 	awaits := w.m.cfg.AwaitsCommits
-	return !p.urgent && awaits != nil && !awaits(node)
+	return !p.urgent && len(w.inflight) == 0 && awaits != nil && !awaits(node)
 }
 
 // sendNotices sends the notices that have waited.
