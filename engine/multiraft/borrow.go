@@ -8,7 +8,7 @@ import (
 	"dyno/engine/replica"
 )
 
-// Waking a sleeping worker also wakes a thread, which costs more than the work that one record causes. A goroutine that
+// Waking a sleeping worker also wakes a thread, which is a large part of a single record's cost. A goroutine that
 // brings the end of a sync or an acknowledgement to an idle worker therefore borrows the worker, and runs the drain
 // itself. Work that arrives meanwhile waits in the mailbox, and wakes the worker's own goroutine afterwards. A worker
 // is rarely idle under load, so that goroutine then runs nearly all drains.

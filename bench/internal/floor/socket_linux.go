@@ -69,7 +69,7 @@ func connect() (dialled, accepted socket, err error) {
 	if err != nil {
 		return dialled, accepted, err
 	}
-	defer listener.Close()
+	defer func() { err = errors.Join(err, listener.Close()) }()
 	if dialled, err = detach(net.DialTCP("tcp", nil, listener.Addr().(*net.TCPAddr))); err == nil {
 		accepted, err = detach(listener.AcceptTCP())
 	}

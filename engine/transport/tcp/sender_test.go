@@ -57,13 +57,19 @@ func TestSenderWritesItselfAndNeverWaits(t *testing.T) {
 			t.Error("the connection has not filled up")
 		}
 		close(held.turns)
-		synctest.Wait()
+		sleep.For(t.Context(), senderGap)
 		if len(held.got) != messages {
 			t.Fatalf("%d of %d messages have arrived", len(held.got), messages)
 		}
 		for i, e := range held.got {
 			if want := appendOf(1, uint64(i+1), size); e.Message.String() != want.Message.String() {
 				t.Fatalf("message %d has arrived changed or out of order", i)
+			}
+		}
+		lane := sender.peers[2].lanes[transport.Bulk]
+		for _, want := range []bool{true, false} {
+			if lane.put(one(heartbeat(1, 2, 3))); lane.writeNow() != want {
+				t.Error("of two messages at one time, the sender must write only the first")
 			}
 		}
 	})
