@@ -192,7 +192,7 @@ func (b *mailbox) take(empty inbox, leave bool) inbox {
 func (b *mailbox) wakeUp() { b.put(func(*inbox) {}) }
 
 // endPass records whether the worker has an append in flight, and whether it is idle. It wakes the worker for work that
-// has arrived while the worker was lent, and for proposals that no longer wait for an append.
+// has arrived while the worker was lent, and for queued proposals if no append is in flight.
 func (b *mailbox) endPass(appending, idle bool) {
 	b.mu.Lock()
 	due := !appending && len(b.in.props) > 0

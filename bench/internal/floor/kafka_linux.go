@@ -124,7 +124,7 @@ func apiVersions(version int16) kmsg.Response {
 	return response
 }
 
-// queueReplies queues the responses that no longer have to wait.
+// queueReplies queues the responses that are due.
 func (n *node) queueReplies(c *client) {
 	done := 0
 	for ; done < len(c.replies); done++ {

@@ -30,7 +30,7 @@ type batch struct {
 	streamEnd int64
 }
 
-// dropOverwritten forgets the batches that the ring no longer holds.
+// dropOverwritten forgets the batches below the start of the ring.
 func (p *partition) dropOverwritten(log *ring) {
 	for len(p.batches) > 0 && p.batches[0].position < log.start() {
 		p.batches = p.batches[1:]
