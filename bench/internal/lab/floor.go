@@ -4,6 +4,7 @@ import (
 	"context"
 	"path/filepath"
 
+	"dyno/bench/internal/conclusion"
 	"dyno/bench/internal/floor"
 	"dyno/bench/internal/process"
 	"dyno/loadgen"
@@ -22,11 +23,12 @@ func (b *CellEnv) FloorTrial(nodes int, spec LoadSpec, walBudget int64) *Trial {
 	spec.Live = true
 	t := b.Trial(nodes, spec)
 	t.Dir = filepath.Join(b.Dir, "floor")
-	t.FloorBytes = int(min(walBudget>>21<<20, floorBytesMax))
+	bytes := int(min(walBudget/2, floorBytesMax))
 	if !b.Lab.Opt.Disk.IsZero() {
-		t.FloorBytes = min(t.FloorBytes, floorBytesLimited)
+		bytes = min(bytes, floorBytesLimited)
 	}
-	t.FloorBytes = max(t.FloorBytes, (spec.SizeBytes*floorRecordsMin+1<<20)>>20<<20)
+	bytes = max(bytes, spec.SizeBytes*floorRecordsMin)
+	t.FloorBytes = (bytes + conclusion.Mib - 1) / conclusion.Mib * conclusion.Mib
 	return t
 }
 
