@@ -58,6 +58,7 @@ func TestSenderWritesItselfAndNeverWaits(t *testing.T) {
 		}
 		close(held.turns)
 		sleep.For(t.Context(), senderGap)
+		synctest.Wait()
 		if len(held.got) != messages {
 			t.Fatalf("%d of %d messages have arrived", len(held.got), messages)
 		}
