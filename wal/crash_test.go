@@ -103,6 +103,9 @@ func crashCycles(seed uint64) error {
 		o = wal.ConfirmAfter(o, []time.Duration{1, time.Hour}[rng.IntN(2)])
 		o.Buffered = rng.IntN(2) == 0
 		o.Space = wal.Space(rng.IntN(3))
+		if rng.IntN(2) == 0 {
+			o = onSmallSectors(o)
+		}
 		l, err := wal.Open(o)
 		if err == nil && before != nil {
 			if t, err = survived(l, before); err != nil {

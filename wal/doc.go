@@ -312,11 +312,17 @@
 // throughput of a plain write-and-sync loop on previously written space (result 20261220.01-fsync-part).
 // Options.Buffered is for machines on which new pages in the page cache are cheap.
 //
+// A direct write rewrites the acknowledged bytes that share its first unit, which is normally a page. On a disk with a
+// known limit, the unit is the device's physical sector, if Linux reports one below a page (writeunit.go). A device
+// then touches no bytes outside the write, and TestPowerCut tears such writes at every sector. A commit of 200 bytes
+// writes 960 bytes instead of 4,546. That saved time only where bytes were the limit, and an SSD may emulate the
+// small sectors that it reports, so other disks keep the page.
+//
 // Writing and syncing in one call (RWF_DSYNC) showed no gain in short measurements on two shared cores.
 //
 // # Overhead
 //
-// Each record adds 48 bytes and up to 7 bytes of padding. Each frame adds 80 bytes and is padded to a full page. The
+// Each record adds 48 bytes and up to 7 bytes of padding. Each frame adds 80 bytes and is padded to a full unit. The
 // index uses 8 bytes of memory per live entry and about 300 bytes per stream. The log's size does not limit that
 // memory, so the caller watches Live. See BenchmarkGroupCommit and BenchmarkRecovery.
 //

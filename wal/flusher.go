@@ -72,9 +72,11 @@ type flusher struct {
 	frameMax     int64  // the current limit on a frame's size; see chooseFrameMax
 	meanFrame    int64  // see noteFrame
 	spaceChecked uint64 // the last segment for which checkDiskSpace has waited
+	unit         int64  // of the last write; see writeUnit
+	sectorBytes  int64  // of the disk; 0 until writeUnit needs it
 
 	// page holds the bytes of the current segment from the last page boundary up to pos. A direct write starts at a
-	// page boundary, so it rewrites these bytes unchanged. The slice is empty in buffered mode.
+	// multiple of its unit, so it rewrites such bytes unchanged. The slice is empty in buffered mode.
 	page []byte
 }
 
@@ -148,7 +150,7 @@ func (o *Options) frameLimit(backlog, size, limit int64) int64 {
 }
 
 func newFlusher(l *Log) *flusher {
-	w := &flusher{l: l, frameMax: l.opts.frameLimit(0, 0, 0), page: make([]byte, 0, pageBytes)}
+	w := &flusher{l: l, unit: pageBytes, frameMax: l.opts.frameLimit(0, 0, 0), page: make([]byte, 0, pageBytes)}
 	w.idleSince, w.zerosAt = time.Now(), time.Now().Add(l.opts.confirmAfter/zerosAfterDivisor)
 	w.sizeArena(l.opts.SegmentBytes)
 	w.stall = time.AfterFunc(stallAfter, func() {
@@ -187,7 +189,7 @@ func (w *flusher) run() {
 		w.zerosAt = w.idleSince.Add(w.l.opts.confirmAfter / zerosAfterDivisor)
 		w.pause()
 		bytes, ops := w.journalCost()
-		w.space(bytes+pageBytes, ops+1)
+		w.space(bytes+w.unit, ops+1)
 		w.checkDiskSpace()
 	}
 	w.shutdown()
@@ -234,10 +236,10 @@ func (w *flusher) write(flags uint32) error {
 	}
 	f.put(w.iov[0], w.seg.segKey, w.pos)
 	end := w.pos + w.bytes
-	pages := pageCeil(end) - pageFloor(w.pos)
-	op := w.l.opts.Scheduler.Begin(iosched.Commit, pages, 1)
+	w.unit = w.writeUnit(end)
+	op := w.l.opts.Scheduler.Begin(iosched.Commit, roundUp(w.pos%w.unit+w.bytes, w.unit), 1)
 	w.l.ioStarted()
-	n, err := w.writePages(end)
+	n, err := w.writePadded(end)
 	w.l.counters.writeTime.Add(int64(w.l.Stalled()))
 	w.l.ioDone()
 	op.End()
@@ -266,11 +268,11 @@ func (w *flusher) write(flags uint32) error {
 	return nil
 }
 
-// writePages writes the frame, whose end position is given, and pads it with zeros to the next page boundary. The
+// writePadded writes the frame, whose end position is given, and pads it with zeros to a multiple of w.unit. The
 // padding saves the kernel from reading the last page before writing it, which matters when a recycled segment is no
-// longer in the page cache. writePages returns the number of bytes written.
-func (w *flusher) writePages(end int64) (n int64, err error) {
-	pad := (pageBytes - end%pageBytes) % pageBytes // stays within the segment, whose size is a multiple of a page
+// longer in the page cache. writePadded returns the number of bytes written.
+func (w *flusher) writePadded(end int64) (n int64, err error) {
+	pad := roundUp(end, w.unit) - end // stays within the segment, whose size is a multiple of a page
 	if w.l.opts.Buffered || len(w.iov) > 1 {
 		if pad > 0 {
 			w.iov = append(w.iov, zeroPage[:pad])
@@ -278,14 +280,15 @@ func (w *flusher) writePages(end int64) (n int64, err error) {
 		n, err = w.seg.file.Writev(w.iov, w.pos)
 	} else {
 		clear(w.alloc(int(pad)))
-		n, err = w.writeDirect(w.arena, w.pos-int64(len(w.page)))
+		rewritten := w.pos % w.unit
+		n, err = w.writeDirect(w.arena[int64(len(w.page))-rewritten:], w.pos-rewritten)
 	}
 	w.keepPage(end)
 	clear(w.iov)
 	return n, err
 }
 
-// writeDirect writes p, which consists of whole pages, at position off. It uses a single system call, unless parts of
+// writeDirect writes p, which consists of whole units, at position off. It uses a single system call, unless parts of
 // the frame are already being written (see overlappedwrite.go).
 func (w *flusher) writeDirect(p []byte, off int64) (int64, error) {
 	if w.overlapped.to > 0 {

@@ -91,9 +91,11 @@ func (d *OnDisk) ReadAt(p []byte, off int64) (int, error) {
 
 // mustBeAligned panics if the arguments of a direct read or write are not aligned. A real disk rejects only some
 // misaligned calls, so such a bug could otherwise go unnoticed.
-func mustBeAligned(p []byte, off int64) {
+func mustBeAligned(p []byte, off int64) { mustBeAlignedTo(DirectAlign, p, off) }
+
+func mustBeAlignedTo(unit int, p []byte, off int64) {
 	if len(p) > 0 &&
-		(uintptr(unsafe.Pointer(&p[0]))%DirectAlign != 0 || len(p)%DirectAlign != 0 || off%DirectAlign != 0) {
+		(uintptr(unsafe.Pointer(&p[0]))%uintptr(unit) != 0 || len(p)%unit != 0 || off%int64(unit) != 0) {
 		panic(fmt.Sprintf("BUG: vfs: direct access to %d bytes at %d is not aligned", len(p), off))
 	}
 }
@@ -138,14 +140,14 @@ func (o *osFile) WriteAside(p []byte, off int64) (int, error) {
 }
 
 func (o *osFile) writeDirect(p []byte, off int64, pwrite func(fd int, p []byte, off int64) (int, error)) (int, error) {
-	mustBeAligned(p, off)
+	mustBeAlignedTo(sectorBytes, p, off)
 	fd := o.directFD()
 	done := 0
 	for done < len(p) && fd >= 0 {
 		c, err := pwrite(fd, p[done:], off+int64(done))
 		switch {
 		case errors.Is(err, unix.EINTR):
-		case errors.Is(err, unix.EINVAL), err == nil && (c == 0 || c%DirectAlign != 0):
+		case errors.Is(err, unix.EINVAL), err == nil && (c == 0 || c%sectorBytes != 0):
 			fd = -1 // direct I/O is unsupported or the write was partial; fall back to the page cache
 			fallback.DirectIO.Note(err)
 		case err != nil:
@@ -193,7 +195,7 @@ func (o *osFile) ReadDirect(p []byte, off int64) (int, error) {
 }
 
 func (f *memFile) WriteDirect(p []byte, off int64) (int, error) {
-	mustBeAligned(p, off)
+	mustBeAlignedTo(sectorBytes, p, off)
 	return f.WriteAt(p, off)
 }
 
@@ -208,7 +210,7 @@ func (x *faultyFile) WriteAside(p []byte, off int64) (int, error) {
 }
 
 func (x *faultyFile) writeDirect(p []byte, off int64, write func([]byte, int64) (int, error)) (int, error) {
-	mustBeAligned(p, off)
+	mustBeAlignedTo(sectorBytes, p, off)
 	n, err := x.write([][]byte{p}, off, func() (int64, error) {
 		n, err := write(p, off)
 		return int64(n), err

@@ -58,7 +58,7 @@ type File interface {
 	Writev(bufs [][]byte, off int64) (n int64, err error)
 	// WriteDirect writes p at off with direct I/O, or through the page cache if the file system does not support that.
 	// Like any write, it is durable after Datasync. The address (see Aligned), the length and off must be multiples of
-	// DirectAlign.
+	// DirectAlign. If the file has a method SectorBytes() int64, multiples of its result suffice.
 	WriteDirect(p []byte, off int64) (n int, err error)
 	// WriteAside is like WriteDirect, for background work. It blocks the calling goroutine, but if the system supports
 	// asynchronous I/O, it does not block an OS thread. After an error, the kernel may still be reading from p.
