@@ -18,6 +18,7 @@ import (
 	"dyno/engine/metadata"
 	"dyno/engine/multiraft"
 	"dyno/engine/variants"
+	"dyno/internal/iosched"
 	"dyno/wal"
 	"dyno/wal/vfs"
 )
@@ -195,6 +196,17 @@ type Limits struct {
 	// memory. The default is 256 MiB, and NoLimit disables the limit. The limit must be well above the rate at which
 	// clients write, because a lagging replica also receives new records this way. See multiraft/catchupthrottle.go.
 	CatchUpBytesPerSecond int64
+	// Unpaced turns off all that the node does to share its disk and its links: no work waits for the I/O scheduler,
+	// commits are not spaced, and a backlog is sent and stored at once. The limits on memory and on disk space still
+	// slow the producers, and CatchUpBytesPerSecond still applies.
+	Unpaced bool
+}
+
+func (c *Config) newScheduler() *iosched.Scheduler {
+	if c.Limits.Unpaced {
+		return iosched.NewUnpaced()
+	}
+	return iosched.New(iosched.Limits(c.Disk))
 }
 
 // NoLimit is the value that disables a limit, since the value 0 selects the limit's default.

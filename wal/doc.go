@@ -304,8 +304,9 @@
 //
 // There is no batching timer. The records that arrive during a sync form the next frame, so frames grow with the load
 // and a lone record never waits. After acknowledging several submissions the flusher yields once, so that submissions
-// triggered by those acknowledgements join the next frame. Only on a disk that commits alone fill does the flusher
-// leave time between frames, and divide a backlog into frames of 30 to 100 ms of the disk's time; see package iosched.
+// triggered by those acknowledgements join the next frame. On a disk with a known limit, a frame takes at most
+// about 100 ms, and the flusher leaves time between frames if commits crowd the disk or other work waits for it; see
+// package iosched.
 //
 // The flusher copies a frame's records into one buffer and writes the buffer with direct I/O. On a virtual machine, a
 // new page in the page cache can cost more than copying the data. With direct I/O, the log reaches 0.96x to 1.23x the

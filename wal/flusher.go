@@ -121,21 +121,8 @@ func (w *flusher) chooseFrameMax(set []*Append) {
 		}
 	}
 	o := &w.l.opts
-	most := o.Scheduler.FrameBytes(backlog)
-	if most < backlog { // A record that exceeds the limit would lose direct I/O; see shouldCopy.
-		most = max(most, min(flushBytes+largestRecord(set), o.Scheduler.FrameBytes(0)))
-	}
-	w.frameMax = min(o.frameLimit(backlog, w.l.size(), w.l.limit.Load()), most)
+	w.frameMax = min(o.frameLimit(backlog, w.l.size(), w.l.limit.Load()), o.Scheduler.FrameBytes(backlog))
 	w.sizeArena(w.seg.size)
-}
-
-func largestRecord(set []*Append) (bytes int64) {
-	for _, a := range set {
-		for i := range a.Records {
-			bytes = max(bytes, recordBytes(payloadBytes(&a.Records[i])))
-		}
-	}
-	return bytes
 }
 
 // frameLimit returns the largest frame for a backlog of the given size. A large backlog shows that the disk is the

@@ -40,7 +40,7 @@ const (
 )
 
 // paces reports whether the node marks backlogs, and pays for them.
-func (m *Manager) paces() bool { return m.cfg.Scheduler != nil && m.cfg.Transport != nil }
+func (m *Manager) paces() bool { return m.cfg.Scheduler.Paces() && m.cfg.Transport != nil }
 
 // age returns the time since an entry was appended, or the highest value if the entry is not in memory.
 func (l *groupLog) age(i ids.LogIndex) time.Duration {

@@ -38,7 +38,7 @@ const behindShare = 0.5
 // the square of the lag, so that an ordinary round stays within the spare bandwidth.
 const compactionShare = 2
 
-// wellBehind is how far checkpoints must be behind to compete with the commits of a busy disk.
+// wellBehind is how far checkpoints must be behind to compete for the tokens of a disk with a known limit.
 const wellBehind = 0.25
 
 // String returns the name of the class in metrics.

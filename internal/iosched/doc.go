@@ -11,7 +11,7 @@
 //     second, because no latency needs protection then.
 //   - The idle classes get the tokens that no fair class has just waited for.
 //   - Checkpoints are a fair class, but on a disk with a known limit they use only their guaranteed share until they
-//     are behind. Their syncs delay commits more than their bytes suggest.
+//     are well behind. Their syncs delay commits more than their bytes suggest.
 //
 // Each waiting class also has a guaranteed share of the limit, for which it needs no tokens, so an overload starves no
 // class. Classes that are behind get up to half of the disk together (see Scheduler.SetBehind), and compaction
@@ -26,25 +26,26 @@
 // a queue in front of it.
 //
 // If commits take most of a known limit, idle work stops. The WAL then spaces its commits, as it does while a fair
-// class waits for tokens (see Scheduler.Spacing). It also divides a backlog into frames (see Scheduler.FrameBytes).
+// class waits for tokens (see Scheduler.Spacing). It also limits its frames (see Scheduler.FrameBytes).
 //
 // # Learning the limit
 //
 // A disk shows its limit only by delaying requests. The scheduler times commits and idle work, and judges each window
-// of 100 ms (limit.go):
+// of 100 ms. The type state in limit.go shows the transitions.
 //
-//   - If two windows in a row had stalls while the bucket was in use, the limit becomes the rate that the disk has
-//     delivered in those windows. So few windows are an imprecise measure: a similar rate moves the limit only a
-//     little, and a much lower rate must occur twice.
-//   - If work has waited for tokens and nothing has stalled, the limit rises in growing steps. If the waiting work
-//     reads, the price of reads falls instead, because some disks limit reads and writes separately.
-//   - If a higher limit yields only the rate of the last cut, or leaves a queue, that counts as a stall too.
-//   - A short stall far below a rate that the disk has just sustained is a hiccup. It leaves an unknown limit alone,
-//     and the next attempt after such a cut comes soon and takes large steps.
-//   - After each cut, the limit stays for a while. That time grows from 0.3 s to 20 s while the attempts to raise the
-//     limit keep ending at the same rate, so a real limit is rarely exceeded and a false alarm is soon forgotten.
-//     There are no attempts while commits take most of the limit. The limit then expires after 90 s. If the commits
-//     leave the disk idle for much of the time, it expires after 7 to 90 s, or after 2 s if the commits exceed it.
+//   - Searching: if work has waited for tokens and nothing has stalled, the rate rises. If two windows in a row have
+//     stalls while the bucket is in use, the rate is cut to what the disk has delivered in those windows. So few
+//     windows are an imprecise measure, so the limit is known only after a second cut at a similar rate, or after a
+//     long stall.
+//   - Holding: the rate stays at the limit. That time grows from 0.3 s to 20 s while the probes keep ending at the same
+//     rate, so a real limit is rarely exceeded and a false alarm is soon forgotten.
+//   - Probing: the rate rises in growing steps while work waits. If that work reads, the price of reads falls instead,
+//     because some disks limit reads and writes separately. If a higher rate yields only the limit, that counts as a
+//     stall too.
+//   - Doubting: a single cut below the limit counts as a hiccup. It lowers the rate, but not the limit.
+//
+// A limit expires 90 s after the last cut, or after 2 s if commits exceed it and leave the disk idle for much of the
+// time.
 //
 // A stated limit is the starting point and the ceiling of this process. A value that is too high is cut like any other
 // rate, and a value that is far too low is ignored once the disk has disproved it.
@@ -57,6 +58,11 @@
 // of twice the delivered rate, and pieces and frames are larger. The trial continues for up to 20 s while the disk
 // delivers half as much again, and not at the cost of the commits. If a trial fails within two seconds, the disk itself
 // has become slower, and the next trial waits for 20 s to 5 minutes.
+//
+// # Evidence
+//
+// Each rule has a test that fails without it. ARCHITECTURE.md, "What can delay a record", has the figures of the main
+// rules. A new rule must improve a figure of the simulation (see CONTRIBUTING.md) or of a real disk by a tenth.
 //
 // All methods are safe for concurrent use. A nil Scheduler admits everything at once.
 package iosched

@@ -8,24 +8,20 @@ import (
 const (
 	// The rates are in bytes per second.
 	rateMin, rateInitial, rateMax = 1e6, 32e6, 1e11
-
-	windowLength = 100 * time.Millisecond
-	// stallMin is the delay within one window from which the window counts as stalled.
-	stallMin = 5 * time.Millisecond
+	// averageTime is the time constant of the moving averages.
+	averageTime = 4 * windowLength
 	// Stalls are blamed on the limit after cutWindows windows if work has waited for tokens, or if the stalls took
 	// the share stalledShare of the time. Otherwise they must last for the time persistent.
 	cutWindows, persistent, stalledShare = 2, 800 * time.Millisecond, 0.6
-	// The limit stays unchanged for a time between holdMin and holdMax after a cut. That time grows by the factor
+	// The rate stays unchanged for a time between holdMin and holdMax after a cut. That time grows by the factor
 	// holdGrowth whenever the disk stalls at the same rate again.
 	holdMin, holdMax, holdGrowth = 300 * time.Millisecond, 20 * time.Second, 4
-	// knownFor is how long a limit counts as known without being hit again. A busy disk makes no attempts, so its limit
-	// expires after busyHolds times the last pause if that is sooner.
-	knownFor, busyHolds = 90 * time.Second, 25
-	// A limit also expires if commits exceed it or it is rateMin, and the last cut is at least exceededFor ago.
-	exceededFor = 2 * time.Second
-	// stepMin is the first rise after a cut. Once the rate or the reads' allowance has risen clearly, each further
-	// rise is twice as large, up to stepMax.
-	stepMin, stepMax = 0.04, 0.5
+	// A limit expires knownFor after the last cut, or after exceededFor if commits exceed it with ease.
+	knownFor, exceededFor = 90 * time.Second, 2 * time.Second
+	// A rate rises by the share stepMin in each window. From stepsGrowAt times the limit, the steps grow up to stepMax.
+	stepMin, stepMax, stepsGrowAt = 0.04, 0.5, 1.25
+	// A cut by the factor hiccupFall was probably no limit, so the rate rises by stepMax from the start.
+	hiccupFall = 3
 	// busy is the share of the limit from which commits leave no idle time.
 	busy = 0.7
 	// usedMin is the share of the rate that a window must have used to justify a higher rate.
@@ -33,280 +29,254 @@ const (
 	// sameRate is how far two rates may differ and still be the same limit. A few windows measure a limit only roughly,
 	// so such a cut moves the limit by the share cutWeight of the difference.
 	sameRate, cutWeight = 0.35, 1.0 / 3
-	// An attempt also ends after plateauWindows windows whose rates are within plateauRate of the last cut.
+	// A probe also ends after plateauWindows windows whose rates are within plateauRate of the last cut.
 	plateauWindows, plateauRate = 3, 0.08
-	// A limit is suspect if the disk has delivered suspectFall times as much for about provenTime. Each stall
-	// at such a limit multiplies that proven rate by provenDecay.
-	suspectFall, provenTime, provenDecay = 2.5, 600 * time.Millisecond, 0.7
-	// A stated limit is ignored once the disk has delivered this multiple of it. A disk that limits reads and writes
-	// separately can deliver twice its limit.
-	disproved = 3
+	// A limit is wrong if the rate reaches this multiple of it. A disk that limits reads and writes separately can
+	// deliver twice its limit, so a stated limit is ignored only at the multiple disprovedStated.
+	disproved, disprovedStated = 2, 3
 )
 
-// window sums up what happened during a stretch of time.
-type window struct {
-	length time.Duration
-	// These are the costs of the admitted operations, at full price. Reads count only for the classes that can wait.
-	writes, reads float64
-	commits       float64       // the part of writes that belongs to commits
-	changes       float64       // not part of writes; see Scheduler.WaitChange
-	stall         time.Duration // how much longer than usual the timed operations took
-	committing    time.Duration // how long the operations of commits took, apart from their usual latency
-	drained       time.Duration // see Scheduler.drain
-	late          time.Duration // how long the timer was late, so that tokens went unused
-	waited        bool          // work has waited for tokens
-}
+// state says what the scheduler knows about the disk's limit.
+//
+//	searching ── a second cut at the same rate, or a long stall ──> holding
+//	holding ──── the hold has passed, and work waits ─────────────> probing
+//	probing ──── a stall, a plateau, or commits alone are busy ───> holding
+//	holding, probing ── a single cut below the limit ─────────────> doubting
+//	doubting ─── the rate has recovered, or a second cut ─────────> holding
+//	any state ── the limit is disproved, or has expired ──────────> searching
+type state uint8
 
-func (w *window) add(o window) {
-	w.length, w.stall, w.waited = w.length+o.length, w.stall+o.stall, w.waited || o.waited
-	w.writes, w.reads, w.commits = w.writes+o.writes, w.reads+o.reads, w.commits+o.commits
-}
-
-// mostlyIdle reports whether the window includes a pause in the work. Only an operation ends a window, so the last
-// window before a pause lasts until the work resumes.
-func (w *window) mostlyIdle() bool { return w.length >= quietAfter+2*w.stall }
-
-// showsStall reports whether the disk has delayed the window's work, so that the window's rate measures the disk.
-func (w *window) showsStall() bool { return w.stall >= stallMin && !w.mostlyIdle() }
-
-func (w *window) rate(readPrice float64) float64 {
-	return (w.writes + readPrice*w.reads) / w.length.Seconds()
-}
+const (
+	// searching knows no limit. The rate rises while work waits.
+	searching state = iota
+	// holding keeps the rate at the limit.
+	holding
+	// probing raises the rate in growing steps, to find out whether the disk has become faster.
+	probing
+	// doubting takes the last stall for a hiccup. The rate is below the limit, and returns to it without a hold.
+	doubting
+)
 
 // limit estimates the rate that a disk can deliver. See "Learning the limit" in doc.go.
 type limit struct {
-	rate float64
+	state state
+	rate  float64 // at which the token bucket fills
 	// readPrice scales the cost of reads. It falls below 1 if more reads do not delay commits, as on a disk that limits
 	// reads and writes separately. Such reads then say nothing about the limit for writes.
 	readPrice float64
 	ceiling   float64 // the stated limit, or rateMax
-	// known means that the rate is a real limit, because it was stated, was hit twice, or was hit for a long time.
-	known bool
 
+	// lastCut is the limit. In the state searching, it is a rate that the next cut may confirm, or 0.
 	lastCut  float64
-	raised   bool // the rate has risen since the last cut
-	doubted  bool // the last stall was below lastCut, and the rate has not recovered since
-	step     float64
-	hold     time.Duration // the length of the last pause after a cut
-	holdLeft time.Duration
 	age      time.Duration // the time since the last cut
+	hold     time.Duration // the length of the last hold
+	holdLeft time.Duration // the rate does not rise while this is positive
+	hiccup   bool          // see hiccupFall
 
-	committed float64       // the moving average of the commits' rate
-	occupied  float64       // the moving average of the share of the time that commits take
-	delivered float64       // the moving average of the windows' rates
-	sustained float64       // the same over provenTime, with reads at their full price
-	best      float64       // the highest value of sustained; see suspectFall
-	stalling  time.Duration // the length of the stalled windows in a row
-	stalled   window        // the sum of those windows since the last cut
-	sinceCut  int           // the number of windows in that sum
-	plateaus  int           // the number of windows in a row for which isPlateau was true
+	// These are moving averages.
+	delivered float64 // the rate of all operations
+	committed float64 // the rate of commits
+	occupied  float64 // the share of the time that commits take
+
+	stalling time.Duration // the length of the stalled windows in a row
+	stalled  window        // the sum of those windows since the last cut
+	stalls   int           // the number of windows in that sum
+	plateaus int           // the number of windows in a row for which isPlateau was true
 }
 
 func newLimit(stated float64) limit {
 	if stated > 0 {
 		stated = min(max(stated, rateMin), rateMax)
-		return limit{rate: stated, readPrice: 1, ceiling: stated, known: true, lastCut: stated, step: stepMin}
+		return limit{state: holding, rate: stated, readPrice: 1, ceiling: stated, lastCut: stated}
 	}
-	return limit{rate: rateInitial, readPrice: 1, ceiling: rateMax, step: stepMax}
+	return limit{state: searching, rate: rateInitial, readPrice: 1, ceiling: rateMax}
 }
 
-// judge adjusts the rate to a window that has ended.
-func (l *limit) judge(w window) {
-	if w.stall >= stallMin || !l.known {
-		w.writes += w.changes
-	}
-	used := w.rate(l.readPrice)
-	weight := min(1, float64(w.length)/float64(4*windowLength))
-	l.delivered += weight * (used - l.delivered)
-	l.sustained += min(1, float64(w.length)/float64(provenTime)) * (w.rate(1) - l.sustained)
-	l.best = max(l.best, min(l.sustained, w.rate(1)))
-	l.committed += weight * (w.commits/w.length.Seconds() - l.committed)
-	l.occupied += weight * (w.committing.Seconds()/w.length.Seconds() - l.occupied)
-	l.age, l.holdLeft = l.age+w.length, l.holdLeft-w.length
-	if w.showsStall() {
-		l.stalling, l.sinceCut = l.stalling+w.length, l.sinceCut+1
-		l.stalled.add(w)
-		l.judgeStall(w)
-		return
-	}
-	l.stalling, l.sinceCut, l.stalled = 0, 0, window{}
-	if l.plateaus++; !l.isPlateau(w) {
-		l.plateaus = 0
-	} else if l.plateaus >= plateauWindows {
-		l.cut(w.rate(1))
-		return
-	}
-	if w.waited && w.stall < stallMin/2 && (l.holdLeft <= 0 || l.doubted) && l.rate < l.ceiling {
-		l.raise(w)
-	}
-	proven := min(l.delivered, used)
-	if min(l.sustained, used) > suspectFall*l.lastCut && !l.known { // a later cut at that rate is a coincidence
-		l.lastCut, l.hold = 0, 0
-	}
-	if proven > disproved*l.ceiling {
-		l.ceiling = rateMax
-	}
-	if l.doubted && max(l.rate, proven) >= l.lastCut {
-		l.rate, l.readPrice, l.doubted, l.raised = l.lastCut, 1, false, false
-	}
-	if l.isBusy() && !l.doubted && !w.waited { // Commits alone cause no stall that would end the attempt.
-		l.rate, l.raised = min(l.rate, l.lastCut), false
-	}
-	l.rate = max(min(l.rate, l.ceiling), proven)
-	l.known = l.known && l.nearCut() && !l.expired() || l.rate >= l.ceiling && l.ceiling < rateMax
-}
+// known reports whether the rate is near a real limit, which was stated, was hit twice, or was hit for a long time.
+func (l *limit) known() bool { return l.state != searching }
 
-// expired reports whether the limit has to be found again. Commits that keep the disk occupied confirm it.
-func (l *limit) expired() bool {
-	exceeded := l.age >= exceededFor && (l.committed > (1+plateauRate)*l.lastCut || l.lastCut <= rateMin)
-	return l.age >= knownFor || l.occupied < busy && (exceeded || l.isBusy() && l.age >= busyHolds*l.hold)
-}
+// isBusy reports whether commits take so much of the limit that they leave no idle time.
+func (l *limit) isBusy() bool { return l.known() && l.committed > busy*l.lastCut }
 
-// withReads returns the rate that the limit allows if reads get what the commits leave, or else their guaranteed share.
-func (l *limit) withReads() float64 {
-	return l.rate + max(l.rate-l.committed, classes[Consumer].share*l.rate)*(1/l.readPrice-1)
-}
-
-// isPlateau reports whether the disk has delivered just the rate of the last cut, or a similar rate with commits in its
-// queue, while other work than commits was running and was allowed much more. Work that waits for each of its
-// operations fills a disk without causing a stall.
-func (l *limit) isPlateau(w window) bool {
-	all := w.rate(1)
-	full := math.Abs(all-l.lastCut) <= plateauRate*l.lastCut || w.drained >= stallMin && l.same(all)
-	return l.raised && !l.doubted && l.withReads() > (1+2*plateauRate)*l.lastCut &&
-		full && w.commits < (1-plateauRate)*(w.writes+w.reads)
-}
-
-// judgeStall decides whether the stalled windows, which end with w, show the limit.
-func (l *limit) judgeStall(w window) {
-	s, confirmed := &l.stalled, l.known && l.hold > holdGrowth*holdMin
-	// One window suffices if an attempt has stalled where several earlier attempts did. Reads that were allowed far
-	// more without a stall have their own limit, and a window with that rate is then a coincidence.
-	expected := confirmed && l.raised && !l.doubted && l.same(s.rate(1)) && l.withReads() <= suspectFall*l.lastCut
-	if !expected && (l.sinceCut < cutWindows ||
-		!s.waited && l.stalling < persistent && float64(s.stall) < stalledShare*float64(s.length)) {
-		return
-	}
-	writes, all := s.rate(0), s.rate(1)
-	if !l.known && l.stalling < persistent && suspectFall*all <= l.best { // a hiccup measures no limit
-		l.best, l.sinceCut, l.stalled = provenDecay*l.best, 0, window{}
-		return
-	}
-	if confirmed && all > l.lastCut && !l.same(all) && writes < busy*l.lastCut {
-		// Only reads have exceeded the limit, so the stall says nothing about writes.
-		l.rate, l.readPrice = l.lastCut, (l.lastCut-writes)/(all-writes)
-		l.holdLeft, l.step, l.sinceCut, l.stalled = holdMin, stepMin, 0, window{}
-		return
-	}
-	// Reads have a limit of their own if the writes alone have reached a known limit. A single cut does not count,
-	// because a false alarm leaves the limit at the rate of the commits, and every stall would then confirm it.
-	price := 1.0
-	if l.known && math.Abs(writes-l.lastCut) < math.Abs(all-l.lastCut) && l.same(writes) {
-		price = 0
-	}
-	// The first window may have used what an idle disk has saved up, or have overdrawn the next window.
-	l.cut(max(min(s.rate(price), w.rate(price)), min(s.rate(price), l.lastCut)))
-}
+// nearCut reports whether the disk has stalled at about the present rate.
+func (l *limit) nearCut() bool { return l.rate <= disproved*l.lastCut }
 
 // same reports whether a rate is the limit of the last cut, within the precision of a few windows.
 func (l *limit) same(rate float64) bool { return math.Abs(rate-l.lastCut) <= sameRate*l.lastCut }
 
-// raise lets the next window try a higher rate, if w has used the present rate.
-func (l *limit) raise(w window) {
-	onlyReads, share := w.reads > w.writes-w.commits && !l.doubted, usedMin*(1-float64(w.late)/float64(w.length))
-	if w.rate(l.readPrice) < share*l.rate {
-		return
+// withReads returns the rate that the limit allows if reads get what the commits leave, or else their guaranteed share.
+func (l *limit) withReads() float64 {
+	forReads := max(l.rate-l.committed, classes[Consumer].share*l.rate)
+	return l.rate + forReads*(1/l.readPrice-1)
+}
+
+// judge adjusts the rate to a window that has ended.
+func (l *limit) judge(w window) {
+	if w.stall >= stallMin || !l.known() {
+		w.writes += w.changes
 	}
-	if onlyReads && w.rate(1) < share*l.withReads() { // reads do not use their price, so only writes can want more
-		if onlyReads = false; w.writes-w.commits < classes[Checkpoint].share*w.writes {
-			return
-		}
-	}
-	if l.raised = true; onlyReads {
-		l.readPrice = max(l.readPrice/(1+l.step), rateMin/rateMax)
+	l.average(w)
+	l.age += w.length
+	l.holdLeft -= w.length
+	if w.showsStall() {
+		l.judgeStall(w)
 	} else {
-		l.rate = min(l.rate*(1+l.step), l.ceiling)
-	}
-	if l.rate/l.readPrice > (1+sameRate)*l.lastCut {
-		l.step = min(2*l.step, stepMax)
+		l.judgeCalm(w)
 	}
 }
 
-// holds reports whether the limit is known, and is not being tested.
-func (l *limit) holds() bool { return l.known && (l.holdLeft > 0 || l.rate >= l.ceiling || l.isBusy()) }
+func (l *limit) average(w window) {
+	weight := min(1, float64(w.length)/float64(averageTime))
+	l.delivered += weight * (w.rate(l.readPrice) - l.delivered)
+	l.committed += weight * (w.commitRate() - l.committed)
+	l.occupied += weight * (w.committing.Seconds()/w.length.Seconds() - l.occupied)
+}
 
-// isBusy reports whether commits take so much of the limit that they leave no idle time.
-func (l *limit) isBusy() bool { return l.known && l.committed > busy*l.lastCut }
+// judgeStall cuts the rate if the stalled windows, which end with w, show the limit.
+func (l *limit) judgeStall(w window) {
+	s := &l.stalled
+	s.add(w)
+	l.stalls++
+	l.stalling += w.length
+	severe := l.stalling >= persistent || float64(s.stall) >= stalledShare*float64(s.length)
+	if l.stalls < cutWindows || !s.waited && !severe {
+		return
+	}
+	// Reads have a limit of their own if the writes alone have reached a known limit. A single cut does not count,
+	// because a false alarm leaves the limit at the rate of the commits, and every stall would then confirm it.
+	readPrice, writes := 1.0, s.rate(0)
+	if l.known() && l.same(writes) && writes >= (1-plateauRate)*l.lastCut {
+		readPrice = 0
+	}
+	// The first window may have filled the disk's queue, or have used what an idle disk has saved up. It may also have
+	// overdrawn the last window, so that window lowers the rate at most to the last cut.
+	l.cut(min(s.rate(readPrice), max(w.rate(readPrice), l.lastCut)))
+}
 
-// nearCut reports whether the disk has stalled at about the present rate.
-func (l *limit) nearCut() bool { return l.rate <= 2*l.lastCut }
+// judgeCalm handles a window without a stall.
+func (l *limit) judgeCalm(w window) {
+	l.stalling = 0
+	l.stalled, l.stalls = window{}, 0
+	if l.isPlateau(w) {
+		l.plateaus++
+	} else {
+		l.plateaus = 0
+	}
+	if l.plateaus >= plateauWindows {
+		l.cut(w.rate(1))
+		return
+	}
+	mayRise := l.holdLeft <= 0 || l.state == doubting
+	if mayRise && w.waited && w.stall < stallMin/2 {
+		l.raise(w)
+	}
+	proven := min(l.delivered, w.rate(l.readPrice))
+	if proven > disprovedStated*l.ceiling {
+		l.ceiling = rateMax
+	}
+	if l.state == doubting && max(l.rate, proven) >= l.lastCut {
+		l.state = holding
+		l.rate, l.hiccup = l.lastCut, false
+	}
+	if l.state == probing && l.isBusy() && !w.waited { // Commits alone cause no stall that would end the probe.
+		l.state, l.rate = holding, l.lastCut
+	}
+	l.rate = max(min(l.rate, l.ceiling), proven)
+	l.review(proven)
+}
+
+// review gives up a limit that no longer holds, given the rate that the disk has just sustained.
+func (l *limit) review(proven float64) {
+	switch {
+	case l.rate >= l.ceiling && l.ceiling < rateMax:
+		l.state = holding
+	case l.known() && (!l.nearCut() || l.expired()):
+		l.state, l.holdLeft = searching, 0
+	case !l.known() && proven > disproved*l.lastCut: // A later cut at that rate would be a coincidence.
+		l.lastCut, l.hold = 0, 0
+	}
+}
+
+// expired reports whether the limit has to be found again. Commits that keep the disk occupied confirm it.
+func (l *limit) expired() bool {
+	exceeded := l.committed > (1+plateauRate)*l.lastCut || l.lastCut <= rateMin
+	if exceeded && l.occupied < busy {
+		return l.age >= exceededFor
+	}
+	return l.age >= knownFor
+}
+
+// isPlateau reports whether the disk has delivered just the rate of the last cut, while other work than commits was
+// running and was allowed much more. Work that waits for each of its operations fills a disk without causing a stall.
+func (l *limit) isPlateau(w window) bool {
+	allowedMore := l.holdLeft <= 0 && l.withReads() > (1+2*plateauRate)*l.lastCut
+	atLimit := math.Abs(w.rate(1)-l.lastCut) <= plateauRate*l.lastCut
+	otherWork := w.commits < (1-plateauRate)*(w.writes+w.reads)
+	return allowedMore && atLimit && otherWork
+}
+
+// raise lets the next window try a higher rate, if w has used the present rate. If the work beside the commits mostly
+// reads, raise lowers the price of reads instead.
+func (l *limit) raise(w window) {
+	if l.rate >= l.ceiling || w.rate(l.readPrice) < usedMin*l.rate {
+		return
+	}
+	otherWrites := w.writes - w.commits
+	switch reading := w.reads > otherWrites && l.state != doubting; {
+	case reading && w.rate(1) >= usedMin*l.withReads():
+		l.readPrice = max(l.readPrice/l.step(l.rate/l.readPrice), rateMin/rateMax)
+	case reading && otherWrites < classes[Checkpoint].share*w.writes:
+		return // The reads do not use their price, and no writes want more.
+	default:
+		l.rate = min(l.rate*l.step(l.rate), l.ceiling)
+	}
+	if l.state == holding {
+		l.state = probing
+	}
+}
+
+// step returns the factor by which a rate may rise.
+func (l *limit) step(rate float64) float64 {
+	if l.hiccup || l.lastCut == 0 {
+		return 1 + stepMax
+	}
+	return 1 + min(max(rate/l.lastCut-stepsGrowAt, stepMin), stepMax)
+}
 
 // cut sets the rate to what the disk has delivered while it stalled.
 func (l *limit) cut(delivered float64) {
 	delivered = min(max(delivered, rateMin), rateMax)
 	same, lasting := l.same(delivered), l.stalling >= persistent
-	attempt := l.raised || l.known && l.holdLeft <= 0
-	if same && attempt { // other work stops during a stall, so the stalled windows understate the limit
+	attempt := l.holdLeft <= 0
+	if same && attempt { // Other work stops during a stall, so the stalled windows understate the limit.
 		delivered = max(delivered, min(l.delivered, (1+sameRate)*l.lastCut))
 	}
 	if same {
 		delivered = l.lastCut + cutWeight*(delivered-l.lastCut)
 	}
-	// A single hiccup of the disk lowers the rate, but leaves a known limit alone.
-	l.doubted = l.known && !l.doubted && delivered < l.lastCut && !(same && (attempt || lasting))
+	trusted := l.state == holding || l.state == probing
 	switch {
-	case l.doubted:
-	case same && (attempt || lasting):
-		l.hold, l.known = min(max(holdGrowth*l.hold, holdMin), holdMax), true
-		l.lastCut, l.holdLeft = delivered, l.hold
-	case same && l.known: // the pause continues
-		l.lastCut, l.holdLeft = delivered, max(l.holdLeft, holdMin)
+	case same && attempt:
+		l.becomeHolding(delivered, min(max(holdGrowth*l.hold, holdMin), holdMax))
+	case trusted && delivered < l.lastCut:
+		l.state = doubting
+	case same && l.known(): // The hold continues.
+		l.state, l.lastCut = holding, delivered
+		l.holdLeft = max(l.holdLeft, holdMin)
+	case lasting || l.known() && disproved*delivered >= l.lastCut:
+		l.becomeHolding(delivered, holdMin)
 	default:
-		l.hold, l.known = holdMin, l.known && delivered >= l.lastCut/2 || lasting
-		l.lastCut, l.holdLeft = delivered, l.hold
+		l.becomeHolding(delivered, holdMin)
+		l.state = searching
 	}
-	l.rate, l.delivered, l.readPrice, l.raised, l.step = delivered, delivered, 1, false, stepMin
-	if same && (attempt || lasting) {
-		l.best *= provenDecay
-	}
-	// A hiccup or another program has probably caused the stall, so the next attempt comes soon and is bold.
-	if suspectFall*delivered <= l.best || delivered <= rateMin {
-		l.hold, l.holdLeft, l.step = holdMin, holdMin, stepMax
-	}
-	l.sinceCut, l.stalled, l.age, l.plateaus = 0, window{}, 0, 0
+	l.hiccup = hiccupFall*delivered <= l.withReads() || delivered <= rateMin
+	l.rate, l.delivered = delivered, delivered
+	l.readPrice = 1
+	l.age, l.plateaus = 0, 0
+	l.stalled, l.stalls = window{}, 0
 }
 
-const (
-	// tolerance is the delay that an operation may suffer from the pieces in front of it.
-	tolerance = 5 * time.Millisecond
-	// transferMax is the longest transfer that is no stall. On a crowded disk, small delays add up to large commits.
-	transferMax = 25 * time.Millisecond
-)
-
-// latency tracks a low quantile of the time that one kind of operation takes, apart from the transfer of its bytes.
-type latency struct {
-	usual time.Duration
-	rises int // how many samples have raised usual, up to firstRises
-}
-
-// firstRises is the number of samples that raise the estimate quickly.
-const firstRises = 8
-
-// allowed returns the time after which an operation has stalled.
-func (l *latency) allowed(transfer time.Duration) time.Duration {
-	return min(transfer, transferMax) + 2*l.usual + tolerance
-}
-
-// note adds a sample. Only an operation that had the disk to itself can raise the estimate. Otherwise a standing queue
-// would soon count as usual.
-func (l *latency) note(d time.Duration, alone bool) {
-	switch d = max(d, 0); {
-	case d <= l.usual:
-		l.usual -= (l.usual - d) / 4
-	case !alone:
-	case l.rises < firstRises:
-		l.usual, l.rises = l.usual+(d-l.usual)/4, l.rises+1
-	default:
-		l.usual += min(d-l.usual, l.usual/128+10*time.Microsecond)
-	}
+func (l *limit) becomeHolding(rate float64, hold time.Duration) {
+	l.state, l.lastCut = holding, rate
+	l.hold, l.holdLeft = hold, hold
 }

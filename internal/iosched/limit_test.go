@@ -1,6 +1,7 @@
 package iosched
 
 import (
+	"math"
 	"testing"
 	"time"
 )
@@ -16,8 +17,8 @@ func TestPlateauEndsAnAttempt(t *testing.T) {
 			above++
 		}
 	}
-	if above > 30 || !l.known {
-		t.Errorf("the rate was above the limit in %d of 300 windows (known: %v)", above, l.known)
+	if above > 30 || !l.known() {
+		t.Errorf("the rate was above the limit in %d of 300 windows (known: %v)", above, l.known())
 	}
 }
 
@@ -37,7 +38,7 @@ func TestReadPriceFollowsTheReads(t *testing.T) {
 func learnt(rate float64) limit {
 	l := newLimit(0)
 	l.cut(rate)
-	l.raised = true
+	l.holdLeft = 0
 	l.cut(rate)
 	return l
 }
@@ -49,30 +50,30 @@ func commitWindow(bytesPerSecond, occupied float64) window {
 		committing: time.Duration(occupied * float64(windowLength))}
 }
 
-// A load can begin while idle work tries a higher limit. The commits then cause no stall that would end the attempt.
-func TestBusyDiskEndsAnAttempt(t *testing.T) {
+// A load can begin while idle work tries a higher limit. The commits then cause no stall that would end the probe.
+func TestBusyDiskEndsAProbe(t *testing.T) {
 	l := learnt(rate)
-	l.rate, l.raised = 1.25*rate, true
+	l.state, l.rate = probing, 1.25*rate
 	for range 10 {
 		l.judge(commitWindow(0.9*rate, 0.9))
 	}
-	if !l.known || l.rate != rate {
-		t.Errorf("limit %.3g (known: %v)", l.rate, l.known)
+	if l.state != holding || l.rate != rate {
+		t.Errorf("limit %.3g in the state %d", l.rate, l.state)
 	}
 }
 
-// Finding the limit of a busy disk again delays its commits, so that happens early only if the commits are fast.
+// Finding the limit of a busy disk again delays its commits, so that happens early only if fast commits exceed it.
 func TestSlowCommitsConfirmALimit(t *testing.T) {
 	for _, c := range []struct {
 		load, occupied float64
 		known          bool
-	}{{0.9, 0.9, true}, {1.1, 0.95, true}, {0.9, 0.2, false}, {1.1, 0.2, false}, {2.5, 1, false}} {
+	}{{0.9, 0.9, true}, {1.1, 0.95, true}, {0.9, 0.2, true}, {1.1, 0.2, false}, {2.5, 1, false}} {
 		l := learnt(rate)
 		for range time.Minute / windowLength {
 			l.judge(commitWindow(c.load*rate, c.occupied))
 		}
-		if l.known != c.known {
-			t.Errorf("%+v: the limit is known: %v", c, l.known)
+		if l.known() != c.known {
+			t.Errorf("%+v: the limit is known: %v", c, l.known())
 		}
 	}
 }
@@ -107,21 +108,120 @@ func TestPauseBetweenHiccupsIsNoLimit(t *testing.T) {
 		beforePause.length += pause
 		l.judge(beforePause)
 		l.judge(hiccup)
-		if l.known || l.rate < rateInitial {
-			t.Errorf("after a pause of %v, the limit is %.3g (known: %v)", pause, l.rate, l.known)
+		if l.known() || l.rate < rateInitial {
+			t.Errorf("after a pause of %v, the limit is %.3g (known: %v)", pause, l.rate, l.known())
 		}
 	}
 }
 
-// Reads with their own limit come in bursts. One short stall between two bursts must not restore their full price.
-func TestShortStallKeepsTheReadPrice(t *testing.T) {
-	for price, want := range map[float64]float64{0.13: 0.13, 0.7: 1} {
-		l := learnt(rate)
-		l.hold, l.raised, l.readPrice = holdMax, true, price
-		w := commitWindow(0.45*rate, 0.1)
-		w.reads, w.stall = w.writes, 2*stallMin
-		if l.judge(w); l.readPrice != want {
-			t.Errorf("the price %v has become %v, want %v", price, l.readPrice, want)
+// usedWindow is a window in which waiting work has written all that the limit allows.
+func usedWindow(l *limit) window {
+	bytes := usable * l.rate * windowLength.Seconds()
+	return window{length: windowLength, writes: bytes, commits: bytes / 10, waited: true}
+}
+
+// stallAt passes as many stalled windows to the limit as a cut needs.
+func stallAt(l *limit, writes, reads float64) {
+	seconds := windowLength.Seconds()
+	for range cutWindows {
+		l.judge(window{length: windowLength, writes: writes * seconds, reads: reads * seconds, stall: 4 * stallMin,
+			waited: true})
+	}
+}
+
+// runUntil lets waiting work use a disk without a limit, and returns how long the condition took to hold.
+func runUntil(t *testing.T, l *limit, done func() bool) (took time.Duration) {
+	t.Helper()
+	for ; !done(); took += windowLength {
+		if took > time.Minute {
+			t.Fatalf("the limit is stuck: %+v", *l)
 		}
+		l.judge(usedWindow(l))
+	}
+	return took
+}
+
+func TestStates(t *testing.T) {
+	l := newLimit(0)
+	want := func(event string, s state) {
+		t.Helper()
+		if l.state != s {
+			t.Fatalf("after %s, the state is %d, want %d", event, l.state, s)
+		}
+	}
+	stallAt(&l, rate, 0)
+	want("one cut", searching)
+	runUntil(t, &l, func() bool { return l.rate > rate })
+	stallAt(&l, rate, 0)
+	want("a second cut", holding)
+	stallAt(&l, rate/4, 0)
+	want("a hiccup", doubting)
+	if took := runUntil(t, &l, func() bool { return l.rate >= rate }); took > 5*windowLength {
+		t.Errorf("the recovery from a hiccup took %v", took)
+	}
+	want("the recovery", holding)
+	runUntil(t, &l, func() bool { return l.rate > 1.2*rate })
+	want("the hold", probing)
+	if took := runUntil(t, &l, func() bool { return l.rate > 10*rate }); took > 1500*ms {
+		t.Errorf("finding a faster disk took %v", took)
+	}
+	want("a much higher rate", searching)
+	stallAt(&l, rate, 0)
+	want("a later hiccup at the old limit", searching)
+}
+
+func TestLimitExpires(t *testing.T) {
+	l := learnt(rate)
+	for elapsed := windowLength; elapsed < 2*knownFor; elapsed += windowLength {
+		l.judge(commitWindow(0.9*rate, 0.2))
+		if l.known() != (elapsed < knownFor) {
+			t.Fatalf("after %v, the limit is known: %v", elapsed, l.known())
+		}
+	}
+}
+
+// The stalled windows measure a limit only roughly, and other work has stopped meanwhile.
+func TestRoughCutKeepsTheLimit(t *testing.T) {
+	for _, c := range []struct{ stalled, least, most float64 }{{0.7, 0.94, 1}, {1.3, 1, 1.11}} {
+		l := learnt(rate)
+		runUntil(t, &l, func() bool { return l.rate > 1.1*rate })
+		stallAt(&l, c.stalled*rate, 0)
+		if l.lastCut < c.least*rate || l.lastCut > c.most*rate {
+			t.Errorf("a stall at %v of the limit has moved the limit to %.3g", c.stalled, l.lastCut)
+		}
+	}
+}
+
+func TestBurstBeforeAStallIsNoLimit(t *testing.T) {
+	l := newLimit(0)
+	for _, bytesPerSecond := range []float64{2 * rate, rate} {
+		w := commitWindow(bytesPerSecond, 1)
+		w.stall, w.waited = 4*stallMin, true
+		l.judge(w)
+	}
+	if l.lastCut != rate {
+		t.Errorf("the limit is %.3g", l.lastCut)
+	}
+}
+
+// A stall beside reads must not raise a limit that the writes have reached. If the writes are clearly below that limit,
+// the reads have found the limit of a disk that has become faster.
+func TestStallBesideReads(t *testing.T) {
+	for writes, want := range map[float64]float64{rate: rate, 0.8 * rate: 5.8 * rate} {
+		l := learnt(rate)
+		stallAt(&l, writes, 5*rate)
+		if math.Abs(l.lastCut-want) > rate/100 {
+			t.Errorf("beside writes of %.3g, the limit is %.3g, want %.3g", writes, l.lastCut, want)
+		}
+	}
+}
+
+// The steps of the price of reads grow quickly if reads have their own limit. That says nothing about writes.
+func TestCheapReadsLeaveTheStepsOfWritesSmall(t *testing.T) {
+	l := learnt(rate)
+	l.state, l.holdLeft, l.readPrice = probing, 0, 0.1
+	l.judge(usedWindow(&l))
+	if l.rate <= rate || l.rate > 1.05*rate {
+		t.Errorf("the rate has risen from %.3g to %.3g", float64(rate), l.rate)
 	}
 }

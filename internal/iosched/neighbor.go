@@ -51,30 +51,41 @@ func (n *neighbor) judge(w window, limit float64, held bool) {
 		return
 	}
 	weight := min(float64(w.length)/float64(futileTime), futileShare/2) // one long stall proves nothing
-	average := func(mean *float64, sample bool) {
-		if *mean -= weight * *mean; sample {
-			*mean += weight
-		}
-	}
-	average(&n.stalled, w.showsStall())
-	average(&n.held, held)
+	n.stalled = averageShare(n.stalled, weight, w.showsStall())
+	n.held = averageShare(n.held, weight, held)
 	n.paced += 2 * weight * (w.rate(1) - n.paced)
-	n.commits += 2 * weight * (w.commits/w.length.Seconds() - n.commits)
-	n.peak, n.pause = max(n.peak, n.paced), n.pause-w.length
-	rate := max(n.paced, limit)
-	if held && n.pause <= 0 && (n.stalled >= futileShare && stalledFall*rate <= max(n.peak, rateInitial) ||
-		n.held >= futileShare && heldFall*rate <= n.peak) {
-		n.trial, n.reached, n.elapsed, n.recent = true, 0, 0, window{}
+	n.commits += 2 * weight * (w.commitRate() - n.commits)
+	n.peak = max(n.peak, n.paced)
+	n.pause -= w.length
+	if held && n.pause <= 0 && n.suspected(max(n.paced, limit)) {
+		n.trial = true
+		n.reached, n.elapsed = 0, 0
 	}
+}
+
+// averageShare adds a window to the share of the time in which a condition holds.
+func averageShare(share, weight float64, holds bool) float64 {
+	if holds {
+		return share + weight*(1-share)
+	}
+	return share - weight*share
+}
+
+// suspected reports whether another program may have pushed the node down to the given rate.
+func (n *neighbor) suspected(rate float64) bool {
+	stalls := n.stalled >= futileShare && stalledFall*rate <= max(n.peak, rateInitial)
+	starves := n.held >= futileShare && heldFall*rate <= n.peak
+	return stalls || starves
 }
 
 func (n *neighbor) judgeTrial(w window) {
 	r := &n.recent
-	if r.add(w); r.length < trialTime {
+	r.add(w)
+	if r.length < trialTime {
 		return
 	}
 	n.reached = r.rate(1)
-	gained := n.reached >= trialGain*n.paced && r.commits/r.length.Seconds() >= trialCommits*n.commits
+	gained := n.reached >= trialGain*n.paced && r.commitRate() >= trialCommits*n.commits
 	if n.elapsed >= futileTime { // a shorter gain may only have filled the disk's queue
 		n.backoff = 0
 	} else if !gained {
@@ -83,6 +94,7 @@ func (n *neighbor) judgeTrial(w window) {
 	}
 	n.elapsed, *r = n.elapsed+r.length, window{}
 	if !gained || n.elapsed >= trialMax {
-		n.trial, n.stalled, n.held = false, 0, 0
+		n.trial = false
+		n.stalled, n.held = 0, 0
 	}
 }

@@ -29,8 +29,6 @@ const (
 	// The process lacks CPU time for starvedFor after a window in which the timer was late for the share starvedShare.
 	// Commits are then slow for that reason, so pacing the consumers of a disk with fastRate would only slow them too.
 	starvedShare, starvedFor, fastRate = 0.15, time.Second, 64e6
-	// watchEvery is how often the timer fires after a stall, to tell further stalls from pauses of the process.
-	watchEvery = 5 * time.Millisecond
 )
 
 // Limits are the stated limits of a disk, for reads and writes together. A value of 0 is not stated.
@@ -42,6 +40,7 @@ type Scheduler struct {
 	cachedReads [Classes]atomic.Int32 // see Hot
 
 	opBytes    float64
+	unpaced    bool
 	epoch      time.Time // all times are durations since epoch
 	sparse     atomic.Bool
 	queueBytes atomic.Int64  // see QueueBytes
@@ -120,6 +119,16 @@ func New(stated Limits) *Scheduler {
 	s.timer.Stop()
 	return s
 }
+
+// NewUnpaced returns a Scheduler that only counts. It admits every operation at once, and learns no limit.
+func NewUnpaced() *Scheduler {
+	s := New(Limits{})
+	s.unpaced = true
+	return s
+}
+
+// Paces reports whether the scheduler may delay any work.
+func (s *Scheduler) Paces() bool { return s != nil && !s.unpaced }
 
 func (s *Scheduler) now() time.Duration { return time.Since(s.epoch) }
 
@@ -209,8 +218,11 @@ func (s *Scheduler) tryAdmit(c Class, r request, now time.Duration) bool {
 
 // exempt reports whether a class needs no tokens at present.
 func (s *Scheduler) exempt(c Class, now time.Duration) bool {
-	return c.immediate() || s.closed || mutant.NoPacing.On() ||
-		!c.Idle() && (!s.started || now-s.commits.last >= quietAfter)
+	if s.unpaced || s.closed || mutant.NoPacing.On() {
+		return true
+	}
+	quiet := !s.started || now-s.commits.last >= quietAfter
+	return c.immediate() || quiet && !c.Idle()
 }
 
 // hasSpare reports whether the disk has time for an operation beyond the guaranteed shares.
@@ -266,15 +278,14 @@ func (s *Scheduler) hardlyPaced(c Class, now time.Duration) bool {
 //
 //   - Idle work yields while a fair class uses the disk without waiting, or has just had to wait. A class that reads
 //     one piece after another leaves gaps, in which idle work would take its tokens.
-//   - Checkpoints yield if the limit is known and they are not behind.
-//   - If commits take most of a known limit, idle work yields, and so do checkpoints that are not well behind.
+//   - Checkpoints yield if the limit is known and they are not well behind.
+//   - If commits take most of a known limit, idle work yields.
 func (s *Scheduler) yields(c Class, now time.Duration) bool {
 	switch {
 	case now-s.commits.last >= quietAfter:
 		return c.Idle() && now-s.lastFair < windowLength
 	case c == Checkpoint:
-		behind := s.behind(c)
-		return s.limit.known && behind == 0 || s.limit.isBusy() && behind < wellBehind
+		return s.limit.known() && s.behind(c) < wellBehind
 	}
 	return c.Idle() && (s.limit.isBusy() || now-s.fairWaited < windowLength)
 }
@@ -338,7 +349,7 @@ func (s *Scheduler) dispatch(now time.Duration) {
 		s.admit(c, w.request, now)
 		close(w.admitted)
 	}
-	if s.waiting > 0 || s.limit.stalling > 0 && !s.closed {
+	if s.waiting > 0 {
 		s.setTimer(now)
 	}
 }
@@ -386,10 +397,7 @@ func (s *Scheduler) mostUrgent() (best Class, ok bool) {
 // setTimer makes the timer fire when the next waiter can be admitted. The end of an overdue commit calls dispatch.
 func (s *Scheduler) setTimer(now time.Duration) {
 	due := now + windowLength
-	if s.limit.stalling > 0 {
-		due = now + watchEvery
-	}
-	if at := max(time.Duration(s.bucket), s.commits.whole); at > now && s.waiting > 0 {
+	if at := max(time.Duration(s.bucket), s.commits.whole); at > now {
 		due = min(due, at)
 	}
 	for c := range Classes {
@@ -409,9 +417,6 @@ func (s *Scheduler) onTimer() {
 	now := s.now()
 	if late := now - s.timerDue; s.timerDue > 0 && late > timerSlack {
 		s.window.late += late
-		if s.commits.deadline > 0 || s.commits.last > s.timerDue { // the pause has also delayed a commit
-			s.window.stall -= late
-		}
 	}
 	s.timerDue = 0
 	s.advance(now)
@@ -421,7 +426,8 @@ func (s *Scheduler) onTimer() {
 // advance ends the current window if it is long enough. A window includes the whole of a commit's operation.
 func (s *Scheduler) advance(now time.Duration) {
 	w := &s.window
-	if w.length = now - s.windowStart; w.length < windowLength || s.commits.deadline > 0 {
+	w.length = now - s.windowStart
+	if s.unpaced || w.length < windowLength || s.commits.deadline > 0 {
 		return
 	}
 	if float64(w.late) >= starvedShare*float64(w.length) {
@@ -430,7 +436,7 @@ func (s *Scheduler) advance(now time.Duration) {
 	s.limit.judge(*w)
 	s.neighbor.judge(*w, s.limit.rate, max(s.fairWaited, s.commits.limited) >= s.windowStart)
 	delayed := w.stall >= stallMin && w.commits > 0 || s.commits.spaced >= s.windowStart || s.fairWaiting()
-	if s.limit.known && delayed && !w.mostlyIdle() {
+	if s.limit.known() && delayed && !w.mostlyIdle() {
 		s.saturated += w.length
 	}
 	*w, s.windowStart = window{}, now

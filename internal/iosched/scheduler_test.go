@@ -152,6 +152,16 @@ func (b *bed) workInOrder(c Class) {
 	})
 }
 
+// readSlowly reads one piece after another, and processes each piece for a while.
+func (b *bed) readSlowly(pause time.Duration) {
+	b.running.Go(func() {
+		for ; !b.stop.Load(); time.Sleep(pause) {
+			b.WaitRead(Consumer, 2*pieceBytesMin, 1)
+			b.disk.transfer(2 * pieceBytesMin)
+		}
+	})
+}
+
 // measure returns the p99 of the commits and the bytes per second of each class during the next stretch of time.
 func (b *bed) measure(d time.Duration) (p99 time.Duration, rates [Classes]float64) {
 	b.mu.Lock()
@@ -406,7 +416,7 @@ func TestChangesProveNoLimit(t *testing.T) {
 	runBed(t, Limits{}, &disk{rate: rate}, func(t *testing.T, b *bed) {
 		b.produce(rate / 4)
 		time.Sleep(time.Second)
-		b.update(func() { b.limit.cut(rate); b.limit.known = true })
+		b.update(func() { b.limit = learnt(rate) })
 		for range 10_000 {
 			b.WaitChange(Reclaim, pageBytes, 1)
 		}
@@ -424,7 +434,7 @@ func TestSpacingFollowsTheLoad(t *testing.T) {
 		catchUp     bool
 		least, most time.Duration
 	}{{0.25, false, 0, 2 * ms}, {0.25, true, 3 * ms, 5 * ms}, {0.65, false, 3 * ms, 5 * ms},
-		{0.85, false, 15 * ms, spacingMax}} {
+		{0.78, false, 5 * ms, 9 * ms}, {0.72, true, 10 * ms, spacingMax}, {0.85, false, 15 * ms, spacingMax}} {
 		runBed(t, Limits{BytesPerSecond: rate}, &disk{rate: rate}, func(t *testing.T, b *bed) {
 			if c.catchUp {
 				b.work(CatchUp)
@@ -433,7 +443,10 @@ func TestSpacingFollowsTheLoad(t *testing.T) {
 			for range 500 {
 				b.Begin(Commit, int64(c.load*rate*gap.Seconds())+fixed, 1).End()
 				b.BeginSync(Commit, 0, 0).End()
-				wait, _ := b.Spacing(fixed, 1)
+				wait, enough := b.Spacing(fixed, 1)
+				if wait > 0 && enough != largeCommit*fixed {
+					t.Fatalf("a spaced commit waits for %d bytes", enough)
+				}
 				gap = max(wait, 2*ms)
 				time.Sleep(gap)
 			}
@@ -461,10 +474,22 @@ func TestWorkYieldsToABusyDisk(t *testing.T) {
 	})
 }
 
+// The syncs of checkpoints delay commits, so checkpoints that are not well behind leave spare time unused.
+func TestCheckpointsYield(t *testing.T) {
+	runBed(t, Limits{BytesPerSecond: rate}, &disk{rate: rate}, func(t *testing.T, b *bed) {
+		b.produce(rate / 4)
+		b.work(Checkpoint)
+		time.Sleep(time.Second)
+		if _, r := b.measure(5 * time.Second); r[Checkpoint] > rate/13 {
+			t.Errorf("checkpoints %.3g", r[Checkpoint])
+		}
+	})
+}
+
 // Idle work can find a lower limit than commits would. Commits that exceed it must not be spaced for its sake.
 func TestCommitsDisproveALimit(t *testing.T) {
 	runBed(t, Limits{}, &disk{rate: 10 * rate}, func(t *testing.T, b *bed) {
-		b.update(func() { b.limit.cut(rate); b.limit.known, b.limit.hold = true, holdMax })
+		b.update(func() { b.limit = learnt(rate); b.limit.holdLeft = holdMax })
 		b.produce(1.2 * rate)
 		time.Sleep(exceededFor + time.Second)
 		if s := b.Stats(); s.Known {
@@ -499,22 +524,6 @@ func TestFurthestBehindComesFirst(t *testing.T) {
 			t.Errorf("checkpoints %.3g, repairs %.3g", r[Checkpoint], r[Repair])
 		}
 	})
-}
-
-// A busy disk gets a backlog in equal frames, unless its latency makes further commits expensive.
-func TestBacklogIsDivided(t *testing.T) {
-	const backlog = 1600e3 // 80 ms
-	for _, c := range []struct {
-		load    float64
-		latency time.Duration
-		frames  float64
-	}{{0.85, 0, 3}, {0.25, 0, 1}, {0.85, 4 * ms, 1}} {
-		s := New(Limits{BytesPerSecond: rate})
-		s.limit.committed, s.latencies[Commit][1].usual = c.load*rate, c.latency
-		if frames := math.Ceil(backlog / float64(s.FrameBytes(backlog))); frames != c.frames {
-			t.Errorf("%+v: %v frames", c, frames)
-		}
-	}
 }
 
 // Work that costs the disk more than its price must not leave a queue in front of every commit.

@@ -29,7 +29,7 @@ func (s *Scheduler) Stats() (out Stats) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	out = Stats{BytesPerSecond: s.limit.rate, Known: s.limit.known, OpBytes: s.opBytes, Saturated: s.saturated}
+	out = Stats{BytesPerSecond: s.limit.rate, Known: s.limit.known(), OpBytes: s.opBytes, Saturated: s.saturated}
 	for c := range Classes {
 		out.Classes[c] = s.queues[c].stats
 		out.Classes[c].Waiting = len(s.queues[c].waiters)

@@ -8,21 +8,19 @@ import (
 // This file times operations, so that the scheduler notices stalls, and tells the WAL how to shape its commits.
 
 const (
-	// frameTime is the disk time of the largest frame, which is at least frameBytesMin. Every other operation can have
-	// to wait for a whole frame.
+	// frameTime is the disk time of the largest frame, beyond the disk's latency. That frame has at least
+	// frameBytesMin. Every other operation can have to wait for a whole frame.
 	frameTime, frameBytesMin = 100 * time.Millisecond, 512 << 10
-	// backlogFrameTime is the disk time of a frame that is part of a backlog. Such a frame may be frameSlack times its
-	// equal part, so that the last records need no frame of their own.
-	backlogFrameTime, frameSlack = 27 * time.Millisecond, 1.0625
 	// queueFrames is how many of the largest frames keep the disk busy: one is written, and the next one waits.
 	queueFrames = 2
 	// syncGap is how soon after a write its sync begins, if it has one.
 	syncGap = 500 * time.Microsecond
-	// Commits crowd the disk if they take more than the share crowded. Spaced commits spend the share fixedShare of the
-	// disk on their fixed cost, or fixedShareFull if their records alone crowd it. They wait at most spacingMax.
-	crowded                    = 0.72
-	fixedShare, fixedShareFull = 1.0 / 5, 1.0 / 32
-	spacingMax                 = 20 * time.Millisecond
+	// Commits crowd the disk if they take more than the share crowded. They are then spaced, so that their fixed cost
+	// fills what their records and a waiting class leave of the share spacedShare. That cost gets between the shares
+	// fixedShareMin and fixedShareMax, and a commit waits at most spacingMax.
+	crowded, spacedShare         = 0.72, 0.9
+	fixedShareMin, fixedShareMax = 1.0 / 32, 1.0 / 5
+	spacingMax                   = 20 * time.Millisecond
 	// sparseInterval is the spacing from which Scheduler.Sparse is true.
 	sparseInterval = 4 * time.Millisecond
 	// A commit that is largeCommit times its fixed cost need not wait.
@@ -40,7 +38,8 @@ type commits struct {
 	deadline   time.Duration // when the commit in progress is overdue; 0 if there is none
 	queued     time.Duration // see Scheduler.drain
 	bucket     bucket        // is charged only for commits
-	records    bucket        // is charged for commits without their fixed cost
+	recordRate float64       // the moving average of the commits' rate without their fixed cost
+	averaged   time.Duration // when recordRate was updated
 	admissions int64         // the value of Scheduler.admissions when the last commit began
 	spaced     time.Duration // when Spacing last delayed a commit
 	limited    time.Duration // when a backlog last exceeded the largest frame
@@ -107,11 +106,11 @@ func (s *Scheduler) TryBegin(c Class, bytes, ops int64) (op Op, retry time.Durat
 func (s *Scheduler) startOp(c Class, cost float64, kind int) Op {
 	op := Op{s: s, latency: &s.latencies[c][kind], commit: c == Commit, sync: kind == 1,
 		began: s.now(), transfer: s.diskTime(cost, 1)}
-	if l := &s.limit; !l.known { // The rate may be a false alarm, whose long transfers would hide the real limit.
+	if l := &s.limit; !l.known() { // The rate may be a false alarm, whose long transfers would hide the real limit.
 		op.transfer = s.diskTime(cost, l.withReads()/l.rate)
 	}
 	if op.commit {
-		if op.sync && s.commits.whole > op.began || !op.sync && s.limit.known && op.transfer > s.usualCommit() {
+		if op.sync && s.commits.whole > op.began || !op.sync && s.limit.known() && op.transfer > s.usualCommit() {
 			s.commits.whole = math.MaxInt64
 		}
 		op.admissions, s.commits.admissions = s.commits.admissions, s.admissions
@@ -156,9 +155,8 @@ func (s *Scheduler) drain(now, queued time.Duration, last bool) {
 	if c.queued += queued; !last {
 		return
 	}
-	if excess := c.queued - burstTime - s.usualCommit(); excess > 0 && s.limit.known {
+	if excess := c.queued - burstTime - s.usualCommit(); excess > 0 && s.limit.known() {
 		s.bucket.charge(now, min(excess, debtMax))
-		s.window.drained += excess
 	}
 	c.queued = 0
 }
@@ -182,30 +180,47 @@ func (s *Scheduler) Spacing(fixedBytes, fixedOps int64) (wait time.Duration, eno
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	c, q, cost, fixed := &s.commits, &s.queues[Reclaim], s.commits.unspaced, s.cost(fixedBytes, fixedOps)
+	c := &s.commits
+	cost, fixed := c.unspaced, s.cost(fixedBytes, fixedOps)
 	c.unspaced = 0
-	c.records.charge(c.last, s.diskTime(max(cost-fixed, 0), crowded))
-	debt := time.Duration(c.bucket) - c.last
-	isCrowded := debt > 2*burstTime // one large frame is no crowd
-	if isCrowded && s.limit.known && q.behind > 0 && c.last-q.guaranteed < quietAfter {
-		wait, enough = min(s.diskTime(cost, 1-q.behind*behindShare)-s.diskTime(cost, 1), yieldMax), math.MaxInt64
+	c.noteRecords(max(cost-fixed, 0))
+	isCrowded := time.Duration(c.bucket)-c.last > 2*burstTime // one large frame is no crowd
+	if isCrowded && s.limit.known() {
+		wait, enough = s.yieldToReclaim(cost)
 	}
-	interval := s.diskTime(fixed, fixedShare)
-	switch holds := isCrowded && s.limit.holds(); {
-	case holds && time.Duration(c.records)-c.last > debtMax/2:
-		interval = s.diskTime(fixed, fixedShareFull)
-	case s.limit.known && c.last-s.fairWaited < windowLength:
-	case holds:
-		interval = min(interval, debt)
-	default:
+	// Crowded commits are not spaced while the limit is in question, because they would then never exceed it.
+	crowds := isCrowded && (s.limit.state == holding || s.limit.isBusy())
+	fairWaits := s.limit.known() && c.last-s.fairWaited < windowLength
+	if !crowds && !fairWaits {
 		s.sparse.Store(false)
 		return wait, enough
 	}
-	if fixed > 0 {
-		s.sparse.Store(interval >= sparseInterval)
+	room := spacedShare - c.recordRate/s.limit.rate
+	if fairWaits {
+		room -= classes[Consumer].share
 	}
-	c.next, c.spaced = min(max(c.next, c.last-2*spacingMax), c.last)+min(interval, spacingMax), c.last
+	share := min(max(room, fixedShareMin), fixedShareMax)
+	interval := min(s.diskTime(fixed, share), spacingMax)
+	s.sparse.Store(interval >= sparseInterval)
+	c.next = min(max(c.next, c.last-2*spacingMax), c.last) + interval
+	c.spaced = c.last
 	return max(wait, c.next-c.last), max(enough, int64(largeCommit*fixed))
+}
+
+// noteRecords adds the records of the last commit to recordRate.
+func (c *commits) noteRecords(cost float64) {
+	c.recordRate *= math.Exp(-float64(c.last-c.averaged) / float64(averageTime))
+	c.recordRate += cost / averageTime.Seconds()
+	c.averaged = c.last
+}
+
+// yieldToReclaim returns the pause that a commit of the given cost leaves to the class Reclaim, as Spacing does.
+func (s *Scheduler) yieldToReclaim(cost float64) (wait time.Duration, enough int64) {
+	q := &s.queues[Reclaim]
+	if q.behind == 0 || s.commits.last-q.guaranteed >= quietAfter {
+		return 0, 0
+	}
+	return min(s.diskTime(cost, 1-q.behind*behindShare)-s.diskTime(cost, 1), yieldMax), math.MaxInt64
 }
 
 // Sparse reports whether commits are spaced far apart at present. The WAL then collects appends itself, and a caller
@@ -219,7 +234,7 @@ func (s *Scheduler) Limit() float64 {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.limit.known {
+	if !s.limit.known() {
 		return math.Inf(1)
 	}
 	return s.limit.rate
@@ -232,17 +247,16 @@ func (s *Scheduler) Pace() float64 {
 	return s.limit.rate
 }
 
-// FrameBytes returns the most bytes that one commit should write, given the size of the backlog. On a busy disk, it
-// divides a backlog into equal frames, so that the oldest records do not wait for the transfer of the newest.
+// FrameBytes returns the most bytes that one commit should write, given the size of the backlog.
 func (s *Scheduler) FrameBytes(backlog int64) int64 {
 	if s == nil {
 		return math.MaxInt32
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	most := max(s.limit.rate*frameTime.Seconds(), frameBytesMin)
+	most := max(s.limit.rate*(frameTime+s.usualCommit()).Seconds(), frameBytesMin)
 	queue := 0.0
-	if s.limit.known && s.limit.nearCut() && !s.neighbor.trial {
+	if s.limit.known() && s.limit.nearCut() && !s.neighbor.trial {
 		queue = max(queueFrames*most, s.limit.rate*largeCommit*s.usualCommit().Seconds())
 	}
 	if s.queueBytes.Store(int64(queue)); !s.limit.nearCut() {
@@ -254,12 +268,7 @@ func (s *Scheduler) FrameBytes(backlog int64) int64 {
 	if float64(backlog) > most {
 		s.commits.limited = s.now()
 	}
-	frames := math.Round(float64(s.diskTime(float64(backlog), 1)) /
-		float64(max(backlogFrameTime, largeCommit*s.usualCommit())))
-	if s.limit.isBusy() && frames > 1 {
-		most = min(most, float64(backlog)/frames*frameSlack)
-	}
-	return int64(min(max(most, frameBytesMin), math.MaxInt32))
+	return int64(min(most, math.MaxInt32))
 }
 
 // QueueBytes returns the backlog of commits that keeps the disk busy, or 0 if the disk's limit is not known. A longer

@@ -131,6 +131,8 @@ type Limits struct {
 	EraseWithin    time.Duration `yaml:"erase_within,omitempty" doc:"deadline to erase deleted records (default 24h)"`
 	// CatchUp is a pointer because 0 means unlimited, while an omitted key selects the default.
 	CatchUp *int64 `yaml:"catch_up_bytes_per_second,omitempty" doc:"catch-up rate limit, 0 for none (default 256 MiB)"`
+
+	Unpaced bool `yaml:"unpaced,omitempty" doc:"if true, no work waits for its share of a disk or link"`
 }
 
 // catchUp converts the CatchUp field to a value for engine.Limits.CatchUpBytesPerSecond, in which 0 selects the
@@ -248,7 +250,7 @@ func (f *File) EngineConfig(log *slog.Logger) (engine.Config, error) {
 		Limits: engine.Limits{
 			RequestBytesMax: f.Limits.RequestBytesMax, ConnectionsMax: f.Limits.ConnectionsMax,
 			RetentionEvery: f.Limits.RetentionEvery, CatchUpBytesPerSecond: f.Limits.catchUp(),
-			EraseWithin: f.Limits.EraseWithin,
+			EraseWithin: f.Limits.EraseWithin, Unpaced: f.Limits.Unpaced,
 		},
 		Scrub: engine.ScrubConfig(f.Scrub), Broker: f.Broker,
 	}

@@ -3,6 +3,7 @@ package simulation
 import (
 	"context"
 	"fmt"
+	"regexp"
 	"runtime"
 	"slices"
 	"testing"
@@ -124,6 +125,57 @@ func TestLongLimitedDiskCatchUp(t *testing.T) {
 func TestLongLimitedDiskMove(t *testing.T) {
 	skipUnlessLong(t)
 	cloudSetup(3).run(t, func(r *rig) { r.wantUndisturbed(r.move(60e6, 0.25)) })
+}
+
+// The leaders have fast disks, so only the follower can hold the move back. Its queue for that is small.
+func TestLongLimitedDiskMoveFromFastDisks(t *testing.T) {
+	skipUnlessLong(t)
+	s := cloudSetup(3)
+	s.partitions, s.recordBytes, s.memoryBytes = 40, 16<<10, 256<<20
+	s.run(t, func(r *rig) {
+		fast := r.disk
+		fast.BytesPerSecond, fast.OpsPerSecond = 20*fast.BytesPerSecond, 0
+		r.diskOf(1).SetLimits(fast)
+		r.diskOf(2).SetLimits(fast)
+		if _, f := r.move(200e6, 0.25); f.p99 > p99Max || f.last["unpaced"] > 0 {
+			r.test.Errorf("want a p99 of at most %v, and no append that overflows the follower's queue", p99Max)
+		}
+	})
+}
+
+// The leaders read the small batches of many partitions from unsorted shared segments.
+func TestLongLimitedDiskCatchUpOfSmallBatches(t *testing.T) {
+	skipUnlessLong(t)
+	s := cloudSetup(3)
+	s.partitions = 50
+	s.wal = engine.WALConfig{SegmentBytes: 2 << 20, BudgetBytes: 8 << 20, TailBytes: 1 << 20, SortAfter: time.Hour}
+	s.run(t, func(r *rig) {
+		defer r.main.offer(0.08)()
+		r.fillWAL()
+		if f := r.catchUp(8*time.Second, 0.08); f.seconds > 4 || f.p99 > p99Max {
+			r.test.Errorf("want a catch-up within 4 s, at a p99 of at most %v", p99Max)
+		}
+	})
+}
+
+// Without pacing, a cold consumer's reads queue in front of the commits.
+func TestUnpacedNodeDelaysNoWork(t *testing.T) {
+	s := smallSetup(1)
+	s.unpaced, s.disk.CacheBytes = true, 1<<20
+	s.run(t, func(r *rig) {
+		defer r.main.offer(0.25)()
+		r.fillWAL()
+		stop := r.readCold()
+		f := r.measureFor("beside a consumer", 2*time.Second)
+		stop()
+		page, err := r.request(r.timeout(), "GET", 1, "/metrics")
+		r.must(err)
+		waits := regexp.MustCompile(`(?m)^dyno_disk_wait_seconds_total\S* (.*)$`).FindAllSubmatch(page, -1)
+		hasWaited := func(match [][]byte) bool { return string(match[1]) != "0" }
+		if len(waits) == 0 || slices.ContainsFunc(waits, hasWaited) || f.first["consumer"] == 0 {
+			r.test.Errorf("want reads that are counted and do not wait: %q", waits)
+		}
+	})
 }
 
 // A follower that returns leaves the commits of the other nodes alone, and soon leads again.

@@ -37,6 +37,7 @@ type setup struct {
 	wal                            engine.WALConfig
 	memoryBytes                    int64
 	eraseWithin                    time.Duration
+	unpaced                        bool
 	leaders                        int      // if set, only the first nodes are preferred leaders
 	configs                        []string // the topic's configs, as pairs of name and value
 }
@@ -92,7 +93,7 @@ func (s setup) run(t *testing.T, f func(r *rig)) {
 		c.configure = func(cfg *engine.Config) {
 			cfg.WAL, cfg.Disk, cfg.Scrub, cfg.Rack, cfg.Listener = s.wal, s.stated, engine.ScrubConfig{}, "", r
 			cfg.Limits = engine.Limits{RetentionEvery: time.Second, MemoryBytes: s.memoryBytes,
-				EraseWithin: s.eraseWithin}
+				EraseWithin: s.eraseWithin, Unpaced: s.unpaced}
 		}
 		r.must(c.serve(r.timeout(), c.founders))
 		cl, err := r.newClient(r.newHost())

@@ -1,0 +1,91 @@
+package iosched
+
+import (
+	"testing"
+	"time"
+)
+
+// Idle work must not take the tokens in the gaps between a consumer's reads, with or without commits.
+func TestIdleWorkYieldsToAConsumerWithGaps(t *testing.T) {
+	for _, load := range []float64{0, 0.25} {
+		runBed(t, Limits{BytesPerSecond: rate}, &disk{rate: rate}, func(t *testing.T, b *bed) {
+			if load > 0 {
+				b.produce(load * rate)
+			}
+			b.readSlowly(ms / 2)
+			b.work(Sort)
+			b.measure(time.Second)
+			if _, r := b.measure(5 * time.Second); r[Sort] > rate/10 || r[Consumer] < rate/2 {
+				t.Errorf("at the load %v: consumer %.3g, sort %.3g", load, r[Consumer], r[Sort])
+			}
+		})
+	}
+}
+
+// Without commits, there is no latency to protect, so a limit that is too low does not slow a consumer.
+func TestQuietDiskIgnoresItsLimit(t *testing.T) {
+	runBed(t, Limits{BytesPerSecond: rate / 2}, &disk{rate: rate}, func(t *testing.T, b *bed) {
+		b.work(Consumer)
+		if _, r := b.measure(10 * time.Second); r[Consumer] < 0.9*rate {
+			t.Errorf("consumer %.3g", r[Consumer])
+		}
+	})
+}
+
+func TestOverdueCommitStopsOtherWork(t *testing.T) {
+	runBed(t, Limits{}, &disk{rate: 100 * rate}, func(t *testing.T, b *bed) {
+		op := b.Begin(Commit, pageBytes, 1)
+		b.work(Compaction)
+		b.measure(50 * ms)
+		_, r := b.measure(300 * ms)
+		op.End()
+		if want := classes[Compaction].share * rateInitial; r[Compaction] > 1.2*want {
+			t.Errorf("compaction gets %.3g, want only its guaranteed %.3g", r[Compaction], want)
+		}
+	})
+}
+
+// A long latency is no stall, and must not limit the frames or work that waits for each of its operations.
+func TestDiskWithLongLatency(t *testing.T) {
+	runBed(t, Limits{BytesPerSecond: rate}, &disk{rate: 100 * rate, latency: 30 * ms}, func(t *testing.T, b *bed) {
+		b.produce(rate / 4)
+		b.measure(2 * time.Second)
+		b.workInOrder(Compaction)
+		if _, r := b.measure(10 * time.Second); r[Compaction] < rate/4 || b.FrameBytes(0) < 0.12*rate {
+			t.Errorf("compaction gets %.3g, and a frame %d bytes", r[Compaction], b.FrameBytes(0))
+		}
+	})
+}
+
+func TestLoadsRunAheadByFewPieces(t *testing.T) {
+	runBed(t, Limits{BytesPerSecond: rate}, nil, func(t *testing.T, b *bed) {
+		b.Begin(Commit, pageBytes, 1).End()
+		for round := range 2 {
+			for i := 1; i <= loadPieces; i++ {
+				if await := b.WaitLoad(Consumer, b.ReadPiece(Consumer), 1); await != (i == loadPieces) {
+					t.Fatalf("round %d: must the reader wait for piece %d? %v", round, i, await)
+				}
+			}
+			b.Loaded()
+		}
+	})
+}
+
+// Work, a backlog and crowded commits overload the disk, but nothing waits for the scheduler.
+func TestUnpaced(t *testing.T) {
+	runBed(t, Limits{}, &disk{rate: rate}, func(t *testing.T, b *bed) {
+		b.Scheduler = NewUnpaced()
+		b.Start()
+		b.produce(0.9 * rate)
+		b.work(Sort)
+		b.work(CatchUp)
+		b.measure(10 * time.Second)
+		s := b.Stats()
+		if s.Known || s.Classes[Sort].Waited+s.Classes[CatchUp].Waited > 0 || s.Classes[Sort].Bytes == 0 {
+			t.Errorf("%+v", s)
+		}
+		if wait, _ := b.Spacing(pageBytes, 1); wait > 0 || b.FrameBytes(1<<30) < 1<<30 || b.QueueBytes() > 0 {
+			t.Error("commits are spaced or limited")
+		}
+	})
+}
