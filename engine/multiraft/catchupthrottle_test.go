@@ -13,8 +13,35 @@ import (
 
 	"dyno/engine/ids"
 	"dyno/engine/replica"
+	"dyno/engine/replica/replicatest"
 	"dyno/wal"
 )
+
+// Each entry in the WAL may cost a disk operation, so one read takes few of them.
+func TestReadFromTheWALIsShort(t *testing.T) {
+	g := open(t, single(t, NewMemoryLog(), func(*Config) {}), 1, replicatest.NewMachine())
+	_ = g.ask(func() error {
+		if hi := (*catchUp)(g).Clip(1000, 2000); hi != 1000+scatteredMax {
+			t.Errorf("a read from the index 1000 ends at %d", hi)
+		}
+		return nil
+	})
+}
+
+func TestReadAheadGrowsWhileThePeerConsumes(t *testing.T) {
+	g := open(t, single(t, NewMemoryLog(), func(*Config) {}), 1, replicatest.NewMachine())
+	_ = g.ask(func() error {
+		win := g.w.windowAt(g, 1000)
+		win.entries = make([]raftpb.Entry, 10)
+		for lo := range ids.LogIndex(4) {
+			_, _ = (*catchUp)(g).buffered(1000+lo, 1010, 1)
+		}
+		if win.depth != 8 {
+			t.Errorf("after three steps of the peer, the buffer holds %d reads, want 8", win.depth)
+		}
+		return nil
+	})
+}
 
 // TestCatchUpLimiter checks that unused budget accumulates up to the burst, that a message is charged in full, and that
 // a debt is paid before the next read.
