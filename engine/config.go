@@ -198,7 +198,8 @@ type Limits struct {
 	CatchUpBytesPerSecond int64
 	// Unpaced turns off all that the node does to share its disk and its links: no work waits for the I/O scheduler,
 	// commits are not spaced, and a backlog is sent and stored at once. The limits on memory and on disk space still
-	// slow the producers, and CatchUpBytesPerSecond still applies.
+	// slow the producers, and CatchUpBytesPerSecond still applies. Config.Disk is ignored. The node marks no backlog,
+	// so other nodes also store its old entries at once.
 	Unpaced bool
 }
 

@@ -145,8 +145,6 @@ type Options struct {
 	// overlapBytesMin is the minimum size of a write that starts while the rest of its frame is still being encoded.
 	// Tests set it to one page.
 	overlapBytesMin int
-	// sectorBytes, if set by a test, replaces the size that the disk reports.
-	sectorBytes int64
 	// confirmAfter is how long the log must be idle before it writes an empty frame that confirms the previous frame as
 	// durable. Default: 50 ms. Tests use 1 ns to confirm immediately, or an hour to never confirm.
 	confirmAfter time.Duration

@@ -111,7 +111,7 @@ func (w *flusher) journalCost() (bytes, ops int64) {
 }
 
 // space delays the next frame if the disk is crowded; see iosched.Scheduler.Spacing. The arguments are the cost that
-// fewer commits would save: each commit writes a partial page, and often the journal.
+// fewer commits would save: each commit writes a partial unit, and often the journal.
 func (w *flusher) space(fixedBytes, fixedOps int64) {
 	if wait, enough := w.l.opts.Scheduler.Spacing(fixedBytes, fixedOps); wait > 0 {
 		w.l.queue.collect(wait, enough)

@@ -112,9 +112,9 @@
 //	        28 u32  flags: 1 = the log was closed after this frame; 2, in the first
 //	                frame of a segment = part of the segment was unwritten space
 //
-// A frame is padded with zeros to the end of its 4 KiB page, and the next frame overwrites the padding. Unless
-// Options.Buffered is set, a frame's write starts at a page boundary and rewrites the earlier bytes of that page
-// unchanged.
+// A frame is padded with zeros to the end of its unit, which is a 4 KiB page or a sector (see "Write strategy"), and
+// the next frame overwrites the padding. Unless Options.Buffered is set, a frame's write starts at the beginning of a
+// unit and rewrites the earlier bytes of that unit unchanged.
 //
 // A frame without records only stores the durable watermark. Such a frame is written when a segment is released, when
 // the log is closed, and when the log has been idle for 50 ms. The frame that an idle log writes confirms that the

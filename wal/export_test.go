@@ -19,12 +19,6 @@ func OverlapBytesMin(o Options, n int) Options {
 	return o
 }
 
-// SectorBytes sets the size of the disk's sectors.
-func SectorBytes(o Options, n int64) Options {
-	o.sectorBytes = n
-	return o
-}
-
 // DurableByte picks a byte of a record below the durable watermark of the log in dir.
 func DurableByte(fsys vfs.FS, dir string, pick uint64) (name string, pos int64, ok bool) {
 	o := Options{FS: fsys, Dir: dir, ReadOnly: true, WriteBytesMax: writeBytesMin}

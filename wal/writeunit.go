@@ -18,9 +18,6 @@ func (w *flusher) writeUnit(end int64) int64 {
 	if math.IsInf(o.Scheduler.Limit(), 1) {
 		return pageBytes
 	}
-	if o.sectorBytes > 0 {
-		return o.sectorBytes
-	}
 	if w.sectorBytes == 0 {
 		w.sectorBytes = pageBytes
 		if f, ok := w.seg.file.(sectored); ok {

@@ -9,10 +9,27 @@ import (
 	"dyno/wal/vfs"
 )
 
+type smallSectors struct{ vfs.FS }
+
+func (fs smallSectors) Create(name string) (vfs.File, error) { return withSectors(fs.FS.Create(name)) }
+func (fs smallSectors) Open(name string) (vfs.File, error)   { return withSectors(fs.FS.Open(name)) }
+
+type sectoredFile struct{ vfs.File }
+
+func (sectoredFile) SectorBytes() int64 { return 512 }
+
+func withSectors(f vfs.File, err error) (vfs.File, error) {
+	if err != nil {
+		return nil, err
+	}
+	return sectoredFile{f}, nil
+}
+
 // onSmallSectors puts a log on a disk with sectors of 512 bytes, whose known limit is too high to delay anything.
 func onSmallSectors(o wal.Options) wal.Options {
 	o.Scheduler = iosched.New(iosched.Limits{BytesPerSecond: 1e11})
-	return wal.SectorBytes(o, 512)
+	o.FS = smallSectors{o.FS}
+	return o
 }
 
 func TestWriteUnit(t *testing.T) {
@@ -23,7 +40,7 @@ func TestWriteUnit(t *testing.T) {
 	}{
 		"limited disk":    {func(*wal.Options) {}, 512, 900},
 		"no known limit":  {func(o *wal.Options) { o.Scheduler = nil }, 4096, 4500},
-		"large sectors":   {func(o *wal.Options) { *o = wal.SectorBytes(*o, 0) }, 4096, 4500},
+		"large sectors":   {func(o *wal.Options) { o.FS = vfs.NewMem(1) }, 4096, 4500},
 		"unwritten space": {func(o *wal.Options) { o.Space = wal.SpaceAllocated }, 1000, 1500},
 	} {
 		o := wal.ConfirmAfter(onSmallSectors(small(vfs.NewMem(1), "/wal")), time.Hour)

@@ -20,17 +20,20 @@ import (
 // Each entry in the WAL may cost a disk operation, so one read takes few of them.
 func TestReadFromTheWALIsShort(t *testing.T) {
 	g := open(t, single(t, NewMemoryLog(), func(*Config) {}), 1, replicatest.NewMachine())
-	_ = g.ask(func() error {
+	err := g.ask(func() error {
 		if hi := (*catchUp)(g).Clip(1000, 2000); hi != 1000+scatteredMax {
 			t.Errorf("a read from the index 1000 ends at %d", hi)
 		}
 		return nil
 	})
+	if err != nil {
+		t.Fatal(err)
+	}
 }
 
 func TestReadAheadGrowsWhileThePeerConsumes(t *testing.T) {
 	g := open(t, single(t, NewMemoryLog(), func(*Config) {}), 1, replicatest.NewMachine())
-	_ = g.ask(func() error {
+	err := g.ask(func() error {
 		win := g.w.windowAt(g, 1000)
 		win.entries = make([]raftpb.Entry, 10)
 		for lo := range ids.LogIndex(4) {
@@ -41,6 +44,9 @@ func TestReadAheadGrowsWhileThePeerConsumes(t *testing.T) {
 		}
 		return nil
 	})
+	if err != nil {
+		t.Fatal(err)
+	}
 }
 
 // TestCatchUpLimiter checks that unused budget accumulates up to the burst, that a message is charged in full, and that

@@ -1,6 +1,7 @@
 package iosched
 
 import (
+	"math"
 	"testing"
 	"time"
 )
@@ -86,6 +87,9 @@ func TestUnpaced(t *testing.T) {
 		}
 		if wait, _ := b.Spacing(pageBytes, 1); wait > 0 || b.FrameBytes(1<<30) < 1<<30 || b.QueueBytes() > 0 {
 			t.Error("commits are spaced or limited")
+		}
+		if !math.IsInf(b.Pace(), 1) {
+			t.Errorf("the pace is %.3g", b.Pace())
 		}
 	})
 }

@@ -42,7 +42,8 @@ const (
 //	holding ──── the hold has passed, and work waits ─────────────> probing
 //	probing ──── a stall, a plateau, or commits alone are busy ───> holding
 //	holding, probing ── a single cut below the limit ─────────────> doubting
-//	doubting ─── the rate has recovered, or a second cut ─────────> holding
+//	doubting ─── the rate has recovered, or a similar cut ────────> holding
+//	any state ── the rate reaches the stated limit ───────────────> holding
 //	any state ── the limit is disproved, or has expired ──────────> searching
 type state uint8
 
@@ -189,7 +190,7 @@ func (l *limit) judgeCalm(w window) {
 func (l *limit) review(proven float64) {
 	switch {
 	case l.rate >= l.ceiling && l.ceiling < rateMax:
-		l.state = holding
+		l.state, l.lastCut = holding, l.ceiling
 	case l.known() && (!l.nearCut() || l.expired()):
 		l.state, l.holdLeft = searching, 0
 	case !l.known() && proven > disproved*l.lastCut: // A later cut at that rate would be a coincidence.

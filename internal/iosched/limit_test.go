@@ -170,6 +170,16 @@ func TestStates(t *testing.T) {
 	want("a later hiccup at the old limit", searching)
 }
 
+func TestStatedLimitReturnsAfterStalls(t *testing.T) {
+	l := newLimit(rate)
+	stallAt(&l, rate/4, 0)
+	stallAt(&l, rate/4, 0)
+	runUntil(t, &l, func() bool { return l.rate >= rate })
+	if l.state != holding || l.lastCut != rate {
+		t.Errorf("limit %.3g in the state %d", l.lastCut, l.state)
+	}
+}
+
 func TestLimitExpires(t *testing.T) {
 	l := learnt(rate)
 	for elapsed := windowLength; elapsed < 2*knownFor; elapsed += windowLength {

@@ -453,6 +453,7 @@ func TestSpacingFollowsTheLoad(t *testing.T) {
 			if gap < c.least || gap > c.most {
 				t.Errorf("at %v of the disk, commits are %v apart, want %v to %v", c.load, gap, c.least, c.most)
 			}
+			b.Spacing(0, 0) // between the frames of a backlog
 			if want := gap >= sparseInterval; b.Sparse() != want {
 				t.Errorf("commits are %v apart, but Sparse is not %v", gap, want)
 			}

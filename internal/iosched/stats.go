@@ -5,7 +5,7 @@ import "time"
 // Stats describes the use of the disk since the Scheduler was created.
 type Stats struct {
 	// BytesPerSecond is the rate by which the scheduler paces at present. Known means that the rate is a real limit of
-	// the disk. Otherwise the rate is only the highest that was tried.
+	// the disk. Otherwise the rate is only the highest that was tried, or 0 if the scheduler does not pace.
 	BytesPerSecond float64
 	Known          bool
 	// OpBytes is the price of a small operation.
@@ -30,6 +30,9 @@ func (s *Scheduler) Stats() (out Stats) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	out = Stats{BytesPerSecond: s.limit.rate, Known: s.limit.known(), OpBytes: s.opBytes, Saturated: s.saturated}
+	if s.unpaced {
+		out.BytesPerSecond = 0
+	}
 	for c := range Classes {
 		out.Classes[c] = s.queues[c].stats
 		out.Classes[c].Waiting = len(s.queues[c].waiters)

@@ -201,7 +201,9 @@ func (s *Scheduler) Spacing(fixedBytes, fixedOps int64) (wait time.Duration, eno
 	}
 	share := min(max(room, fixedShareMin), fixedShareMax)
 	interval := min(s.diskTime(fixed, share), spacingMax)
-	s.sparse.Store(interval >= sparseInterval)
+	if fixed > 0 { // The frames of one backlog have no fixed cost, and say nothing about the spacing.
+		s.sparse.Store(interval >= sparseInterval)
+	}
 	c.next = min(max(c.next, c.last-2*spacingMax), c.last) + interval
 	c.spaced = c.last
 	return max(wait, c.next-c.last), max(enough, int64(largeCommit*fixed))
@@ -240,8 +242,12 @@ func (s *Scheduler) Limit() float64 {
 	return s.limit.rate
 }
 
-// Pace returns the bytes per second at which the scheduler admits work. It is a guess unless the limit is known.
+// Pace returns the bytes per second at which the scheduler admits work. It is a guess unless the limit is known,
+// and infinite if the scheduler does not pace.
 func (s *Scheduler) Pace() float64 {
+	if !s.Paces() {
+		return math.Inf(1)
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.limit.rate

@@ -136,6 +136,7 @@ func (o *osFile) WriteDirect(p []byte, off int64) (int, error) {
 }
 
 func (o *osFile) WriteAside(p []byte, off int64) (int, error) {
+	mustBeAligned(p, off)
 	return o.writeDirect(p, off, pwriteAsync)
 }
 
@@ -199,7 +200,10 @@ func (f *memFile) WriteDirect(p []byte, off int64) (int, error) {
 	return f.WriteAt(p, off)
 }
 
-func (f *memFile) WriteAside(p []byte, off int64) (int, error) { return f.WriteDirect(p, off) }
+func (f *memFile) WriteAside(p []byte, off int64) (int, error) {
+	mustBeAligned(p, off)
+	return f.WriteAt(p, off)
+}
 
 func (x *faultyFile) WriteDirect(p []byte, off int64) (int, error) {
 	return x.writeDirect(p, off, x.inner.WriteDirect)

@@ -60,8 +60,9 @@ type File interface {
 	// Like any write, it is durable after Datasync. The address (see Aligned), the length and off must be multiples of
 	// DirectAlign. If the file has a method SectorBytes() int64, multiples of its result suffice.
 	WriteDirect(p []byte, off int64) (n int, err error)
-	// WriteAside is like WriteDirect, for background work. It blocks the calling goroutine, but if the system supports
-	// asynchronous I/O, it does not block an OS thread. After an error, the kernel may still be reading from p.
+	// WriteAside is like WriteDirect, for background work in multiples of DirectAlign. It blocks the calling goroutine,
+	// but if the system supports asynchronous I/O, it does not block an OS thread. After an error, the kernel may still
+	// be reading from p.
 	WriteAside(p []byte, off int64) (n int, err error)
 	// BeginDirect starts a WriteDirect. If the system supports asynchronous I/O, it returns before p is written. The
 	// caller must call EndDirect afterwards, even after an error. Until then, the caller must not modify p, read or
