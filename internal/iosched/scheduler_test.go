@@ -434,7 +434,7 @@ func TestSpacingFollowsTheLoad(t *testing.T) {
 		catchUp     bool
 		least, most time.Duration
 	}{{0.25, false, 0, 2 * ms}, {0.25, true, 3 * ms, 5 * ms}, {0.65, false, 3 * ms, 5 * ms},
-		{0.78, false, 5 * ms, 9 * ms}, {0.72, true, 10 * ms, spacingMax}, {0.85, false, 15 * ms, spacingMax}} {
+		{0.73, false, 5 * ms, 9 * ms}, {0.66, true, 10 * ms, spacingMax}, {0.85, false, 15 * ms, spacingMax}} {
 		runBed(t, Limits{BytesPerSecond: rate}, &disk{rate: rate}, func(t *testing.T, b *bed) {
 			if c.catchUp {
 				b.work(CatchUp)

@@ -17,8 +17,9 @@ const (
 	syncGap = 500 * time.Microsecond
 	// Commits crowd the disk if they take more than the share crowded. They are then spaced, so that their fixed cost
 	// fills what their records and a waiting class leave of the share spacedShare. That cost gets between the shares
-	// fixedShareMin and fixedShareMax, and a commit waits at most spacingMax.
-	crowded, spacedShare         = 0.72, 0.9
+	// fixedShareMin and fixedShareMax, and a commit waits at most spacingMax. The journal of a real file system costs
+	// more than its price, so a spacedShare of 0.9 has filled a throttled disk at a load of three quarters.
+	crowded, spacedShare         = 0.72, 0.84
 	fixedShareMin, fixedShareMax = 1.0 / 32, 1.0 / 5
 	spacingMax                   = 20 * time.Millisecond
 	// sparseInterval is the spacing from which Scheduler.Sparse is true.
