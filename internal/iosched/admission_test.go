@@ -93,3 +93,29 @@ func TestUnpaced(t *testing.T) {
 		}
 	})
 }
+
+// On a busy disk, idle work and checkpoints that are not well behind get only their guaranteed shares.
+func TestWorkYieldsToABusyDisk(t *testing.T) {
+	runBed(t, Limits{BytesPerSecond: rate}, &disk{rate: rate}, func(t *testing.T, b *bed) {
+		b.produce(0.75 * rate)
+		b.SetBehind(Checkpoint, 0.01)
+		b.work(Checkpoint)
+		b.work(Sort)
+		b.measure(2 * time.Second)
+		if _, r := b.measure(10 * time.Second); r[Checkpoint] > rate/13 || r[Sort] > rate/256 {
+			t.Errorf("checkpoints %.3g, sort %.3g", r[Checkpoint], r[Sort])
+		}
+	})
+}
+
+// The syncs of checkpoints delay commits, so checkpoints that are not well behind leave spare time unused.
+func TestCheckpointsYield(t *testing.T) {
+	runBed(t, Limits{BytesPerSecond: rate}, &disk{rate: rate}, func(t *testing.T, b *bed) {
+		b.produce(rate / 4)
+		b.work(Checkpoint)
+		b.measure(time.Second)
+		if _, r := b.measure(5 * time.Second); r[Checkpoint] > rate/13 {
+			t.Errorf("checkpoints %.3g", r[Checkpoint])
+		}
+	})
+}
