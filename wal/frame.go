@@ -2,8 +2,8 @@ package wal
 
 import (
 	"encoding/binary"
-	"hash/crc32"
 
+	"dyno/internal/crc32c"
 	"dyno/internal/mutant"
 )
 
@@ -25,13 +25,11 @@ const (
 	flagAllocated uint32 = 2 // part of the segment is unwritten space; set only in a segment's first frame
 )
 
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
-
 func sum(p []byte) uint32 {
 	if len(p) == 0 {
 		return 0
 	}
-	return crc32.Checksum(p, castagnoli)
+	return crc32c.Checksum(p)
 }
 
 // header is the decoded form of the fixed-size header that precedes each record's payload on disk.
@@ -64,7 +62,7 @@ func (h *header) put(b []byte, k segKey, pos int64) {
 	binary.LittleEndian.PutUint64(b[24:], h.index)
 	binary.LittleEndian.PutUint64(b[32:], h.term)
 	binary.LittleEndian.PutUint64(b[40:], k.seq)
-	binary.LittleEndian.PutUint32(b[0:], crc32.Update(k.seed, castagnoli, b[:headerBytes]))
+	binary.LittleEndian.PutUint32(b[0:], crc32c.Update(k.seed, b[:headerBytes]))
 }
 
 // get decodes the header in b. It reports whether the header is valid for position pos of segment k. Stale bytes in a
@@ -84,7 +82,7 @@ func (h *header) getWith(c *[headerBytes]byte, b []byte, k segKey, pos int64) bo
 	want := binary.LittleEndian.Uint32(b)
 	copy(c[:], b)
 	binary.LittleEndian.PutUint32(c[0:], uint32(pos/alignBytes))
-	if crc32.Update(k.seed, castagnoli, c[:]) != want {
+	if crc32c.Update(k.seed, c[:]) != want {
 		return false
 	}
 	*h = header{

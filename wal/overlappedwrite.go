@@ -2,7 +2,8 @@ package wal
 
 import (
 	"errors"
-	"hash/crc32"
+
+	"dyno/internal/crc32c"
 )
 
 // This file implements overlapped writes. If a submission consists mostly of one large record and nothing else is
@@ -54,7 +55,7 @@ func (w *flusher) copyPayload(h *header, data []byte) error {
 	for len(data) > 0 {
 		c := data[:min(len(data), step)]
 		if !h.summed {
-			h.dataSum = crc32.Update(h.dataSum, castagnoli, c)
+			h.dataSum = crc32c.Update(h.dataSum, c)
 		}
 		copy(w.alloc(len(c)), c)
 		data = data[len(c):]

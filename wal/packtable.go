@@ -5,10 +5,10 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"slices"
 	"sort"
 
+	"dyno/internal/crc32c"
 	"dyno/wal/vfs"
 )
 
@@ -66,7 +66,7 @@ func (t packTable) decodeRows(b []byte, at int64) packTable {
 	return t
 }
 
-func (k segKey) sum(b []byte) uint32 { return crc32.Update(k.seed, castagnoli, b) }
+func (k segKey) sum(b []byte) uint32 { return crc32c.Update(k.seed, b) }
 
 // packTableBytes is the size of a plain table with n extents, padding included.
 func packTableBytes(n int) int64 { return pageCeil(packHeaderBytes + int64(n)*packRowBytes) }

@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"slices"
 	"unique"
 
@@ -12,6 +11,7 @@ import (
 
 	"dyno/engine/ids"
 	"dyno/engine/partition"
+	"dyno/internal/crc32c"
 )
 
 // The records use the format of Kafka's __consumer_offsets topic, so that existing tools can read them. A key begins
@@ -61,8 +61,6 @@ const (
 	attrTransactional = 1 << 4
 )
 
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
-
 func newBatch(nowMS int64) *batch { return &batch{b: make([]byte, batchHeadBytes, 512), nowMS: nowMS} }
 
 // add appends a record. A nil value is a tombstone.
@@ -104,7 +102,7 @@ func (w *batch) bytes() []byte {
 		be.PutUint16(b[posProducer+8:], uint16(w.epoch))
 	}
 	be.PutUint32(b[posRecords:], uint32(w.n))
-	be.PutUint32(b[posCRC:], crc32.Checksum(b[posAttributes:], castagnoli))
+	be.PutUint32(b[posCRC:], crc32c.Checksum(b[posAttributes:]))
 	return slices.Clone(b) // the log's cache does not count spare capacity
 }
 

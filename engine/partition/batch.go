@@ -3,10 +3,10 @@ package partition
 import (
 	"encoding/binary"
 	"fmt"
-	"hash/crc32"
 	"math"
 
 	"dyno/engine/ids"
+	"dyno/internal/crc32c"
 )
 
 // Byte positions of the fields of a v2 record batch. The CRC covers the bytes from posAttrs to the end, so the base
@@ -37,8 +37,6 @@ const (
 	attrTransactional = 1 << 4
 	attrControl       = 1 << 5
 )
-
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // ParseBatch checks that b is exactly one v2 record batch that a producer may send, verifies its CRC32C, and returns
 // its header. It validates every record, so that consumers can read every batch in the log. If the largest timestamp in
@@ -76,7 +74,7 @@ func (in *BatchInfo) setLatest(b []byte, delta int64) {
 	if ms := in.latest(delta); ms != in.MaxTimestampMS {
 		in.MaxTimestampMS = ms
 		binary.BigEndian.PutUint64(b[posMaxTime:], uint64(ms))
-		binary.BigEndian.PutUint32(b[posCRC:], crc32.Checksum(b[posAttrs:], castagnoli))
+		binary.BigEndian.PutUint32(b[posCRC:], crc32c.Checksum(b[posAttrs:]))
 	}
 }
 
@@ -103,7 +101,7 @@ func checkFrame(b []byte) error {
 		return fmt.Errorf("%w: %d unexpected bytes follow the first batch", ErrInvalidBatch, int64(len(b))-n)
 	}
 	want := binary.BigEndian.Uint32(b[posCRC:])
-	if got := crc32.Checksum(b[posAttrs:], castagnoli); got != want {
+	if got := crc32c.Checksum(b[posAttrs:]); got != want {
 		return fmt.Errorf("%w: computed checksum %08x, header has %08x", ErrCorruptBatch, got, want)
 	}
 	return nil
@@ -191,7 +189,7 @@ func SetAppendTime(b []byte, nowMS int64) BatchInfo {
 	attrs := binary.BigEndian.Uint16(b[posAttrs:]) | attrAppendTime
 	binary.BigEndian.PutUint16(b[posAttrs:], attrs)
 	binary.BigEndian.PutUint64(b[posMaxTime:], uint64(nowMS))
-	binary.BigEndian.PutUint32(b[posCRC:], crc32.Checksum(b[posAttrs:], castagnoli))
+	binary.BigEndian.PutUint32(b[posCRC:], crc32c.Checksum(b[posAttrs:]))
 	return readInfo(b)
 }
 

@@ -4,12 +4,12 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"math"
 	"slices"
 
 	"dyno/engine/ids"
 	"dyno/engine/replica"
+	"dyno/internal/crc32c"
 )
 
 // A carrier is a log entry that holds bulk data of the partition itself: a piece of compacted records
@@ -88,7 +88,7 @@ func (in *BatchInfo) seal(b []byte) []byte {
 	be.PutUint16(b[posProdEpoch:], uint16(in.ProducerEpoch))
 	be.PutUint32(b[posSequence:], uint32(in.BaseSequence))
 	be.PutUint32(b[posRecords:], uint32(in.Records))
-	be.PutUint32(b[posCRC:], crc32.Checksum(b[posAttrs:], castagnoli))
+	be.PutUint32(b[posCRC:], crc32c.Checksum(b[posAttrs:]))
 	return b
 }
 

@@ -3,9 +3,9 @@ package partition
 import (
 	"encoding/binary"
 	"fmt"
-	"hash/crc32"
 
 	"dyno/engine/ids"
+	"dyno/internal/crc32c"
 )
 
 // Each checkpoint of the cold tier stores the partition's state as a blob in this big-endian format (sizes in bytes):
@@ -72,7 +72,7 @@ func (p *Partition) State() []byte {
 	if b = t.encode(b, p.extended); p.extended {
 		b = p.appendExtension(b)
 	}
-	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
+	return binary.BigEndian.AppendUint32(b, crc32c.Checksum(b))
 }
 
 // encodedBytes returns the size of the producers in version 1.
@@ -159,7 +159,7 @@ func openState(b []byte) (*decoder, error) {
 			ErrCheckpoint, len(b), b[0])
 	}
 	body := b[:len(b)-4]
-	if crc32.Checksum(body, castagnoli) != binary.BigEndian.Uint32(b[len(body):]) {
+	if crc32c.Checksum(body) != binary.BigEndian.Uint32(b[len(body):]) {
 		return nil, fmt.Errorf("%w: checksum mismatch", ErrCheckpoint)
 	}
 	return &decoder{b: body[1:]}, nil

@@ -128,7 +128,7 @@ func FuzzState(f *testing.F) {
 	_, state := someState(f)
 	f.Add(state[:len(state)-4])
 	f.Fuzz(func(t *testing.T, b []byte) {
-		b = binary.BigEndian.AppendUint32(bytes.Clone(b), crc32.Checksum(b, castagnoli))
+		b = binary.BigEndian.AppendUint32(bytes.Clone(b), crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)))
 		p, err := New(Config{State: b})
 		if err != nil {
 			if !errors.Is(err, ErrCheckpoint) {

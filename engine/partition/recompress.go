@@ -4,8 +4,9 @@ import (
 	"bufio"
 	"encoding/binary"
 	"fmt"
-	"hash/crc32"
 	"io"
+
+	"dyno/internal/crc32c"
 )
 
 // Recompress converts the batch b to the codec that a topic's compression.type requires. It returns b itself if b
@@ -46,7 +47,7 @@ func Recompress(b []byte, codec Codec, level int) ([]byte, BatchInfo, error) {
 	binary.BigEndian.PutUint32(out[posLength:], uint32(len(out)-lengthOverhead))
 	binary.BigEndian.PutUint16(out[posAttrs:], attrs)
 	binary.BigEndian.PutUint64(out[posMaxTime:], uint64(in.latest(w.latest)))
-	binary.BigEndian.PutUint32(out[posCRC:], crc32.Checksum(out[posAttrs:], castagnoli))
+	binary.BigEndian.PutUint32(out[posCRC:], crc32c.Checksum(out[posAttrs:]))
 	out = append(make([]byte, 0, len(out)), out...)
 	return out, readInfo(out), nil
 }

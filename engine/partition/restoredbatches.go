@@ -4,10 +4,10 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
-	"hash/crc32"
 	"math"
 
 	"dyno/engine/ids"
+	"dyno/internal/crc32c"
 	"dyno/internal/mutant"
 )
 
@@ -62,7 +62,7 @@ func Restore(b []byte) {
 	for i := posProducer; i < posRecords; i++ {
 		b[i] = 0xff // sets the producer id, producer epoch and base sequence to -1
 	}
-	binary.BigEndian.PutUint32(b[posCRC:], crc32.Checksum(b[posAttrs:], castagnoli))
+	binary.BigEndian.PutUint32(b[posCRC:], crc32c.Checksum(b[posAttrs:]))
 }
 
 // Gap returns a batch without records that fills a range of missing offsets. The batch spans [from, end), where end is

@@ -3,11 +3,11 @@ package store
 import (
 	"encoding/binary"
 	"fmt"
-	"hash/crc32"
 	"math"
 	"slices"
 
 	"dyno/engine/ids"
+	"dyno/internal/crc32c"
 )
 
 // Entry is one entry of the replicated log. It holds a record batch if Type is 0 and the first byte of Data is below
@@ -82,7 +82,7 @@ func checkBatch(b []byte, base ids.Offset, term ids.Term) string {
 		return "batch magic is not 2"
 	case lastDelta(b) < -1:
 		return "batch has a negative last offset delta"
-	case crc32.Checksum(b[posCovered:], castagnoli) != binary.BigEndian.Uint32(b[posCRC:]):
+	case crc32c.Checksum(b[posCovered:]) != binary.BigEndian.Uint32(b[posCRC:]):
 		return "batch checksum mismatch"
 	}
 	return ""

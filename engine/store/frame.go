@@ -3,9 +3,10 @@ package store
 import (
 	"encoding/binary"
 	"errors"
-	"hash/crc32"
 	"io"
 	"sync"
+
+	"dyno/internal/crc32c"
 )
 
 // An index file is a sequence of checksummed, 8-byte aligned records called frames; see doc.go.
@@ -24,8 +25,6 @@ const (
 	kindCheckpoint = 'K'
 	kindSeal       = 'S' // last frame of a file that is full
 )
-
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // frame is one decoded frame. Its body is valid until the next frame is read.
 type frame struct {
@@ -52,7 +51,7 @@ func appendFrame(b []byte, kind byte, pos, durable int64, body []byte) []byte {
 	b = binary.BigEndian.AppendUint64(b, uint64(pos))
 	b = binary.BigEndian.AppendUint64(b, uint64(durable))
 	b = append(b, body...)
-	binary.BigEndian.PutUint32(b[start:], crc32.Checksum(b[start+4:], castagnoli))
+	binary.BigEndian.PutUint32(b[start:], crc32c.Checksum(b[start+4:]))
 	for (len(b)-start)%8 != 0 {
 		b = append(b, 0)
 	}
@@ -82,7 +81,7 @@ func parseFrame(b []byte, pos int64) (f frame, ok bool) {
 		return f, false
 	}
 	f.body = b[frameHeaderBytes:][:length:length]
-	return f, crc32.Checksum(b[4:frameHeaderBytes+length], castagnoli) == binary.BigEndian.Uint32(b)
+	return f, crc32c.Checksum(b[4:frameHeaderBytes+length]) == binary.BigEndian.Uint32(b)
 }
 
 // frameReader reads consecutive frames through one buffer, which grows to the size of the largest frame.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os/exec"
 	"regexp"
+	"runtime"
 	"strings"
 	"syscall"
 	"time"
@@ -39,13 +40,23 @@ type program struct {
 	env             []string
 }
 
+// probeSettings returns the probe's value of GODEBUG. Without AVX-512, checksums run the same statements on all
+// processors.
+func probeSettings() string {
+	const profile = "memprofilerate=1,profstackdepth=12"
+	if runtime.GOARCH == "amd64" {
+		return profile + ",cpu.avx512f=off"
+	}
+	return profile
+}
+
 func (p *program) run(ctx context.Context, job wire.Job) (o wire.Outcome, err error) {
 	encoded, _ := json.Marshal(job) // cannot fail
 	var stdout, stderr bytes.Buffer
 	cmd := exec.CommandContext(ctx, p.argv[0], p.argv[1:]...)
 	// A garbage collection would be scheduled by real time, so it runs only if a commit allocates without end.
 	cmd.Env = append([]string{"GOMAXPROCS=1", "GOGC=off", "GOMEMLIMIT=3GiB", "TZ=UTC",
-		"GODEBUG=memprofilerate=1,profstackdepth=12", wire.JobVariable + "=" + string(encoded)}, p.env...)
+		"GODEBUG=" + probeSettings(), wire.JobVariable + "=" + string(encoded)}, p.env...)
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	if err := cmd.Start(); err != nil {

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"math"
 	"net/http"
 	"slices"
@@ -17,6 +16,7 @@ import (
 	"dyno/engine/internal/hosting"
 	"dyno/engine/internal/repair"
 	"dyno/engine/partition"
+	"dyno/internal/crc32c"
 	"dyno/internal/sleep"
 )
 
@@ -37,8 +37,6 @@ type Checksum struct {
 
 // checksumPiece is the number of bytes that checksumOf reads at a time.
 const checksumPiece = 1 << 20
-
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 var (
 	// errRangeNotHeld means that a replica does not hold the range or the generation that was requested.
@@ -93,7 +91,7 @@ func checksumOf(ctx context.Context, h batchReader, from, to ids.Offset, partByt
 				at = to
 				break
 			}
-			sum.CRC32C = crc32.Update(sum.CRC32C, castagnoli, b)
+			sum.CRC32C = crc32c.Update(sum.CRC32C, b)
 			sum.Bytes += int64(len(b))
 			at = end
 		}

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io"
 	"math"
 	"net"
@@ -18,6 +17,7 @@ import (
 
 	"dyno/engine/admin"
 	"dyno/engine/ids"
+	"dyno/internal/crc32c"
 )
 
 // Compared is the result of CompareReplicas for one partition.
@@ -137,7 +137,7 @@ func joinParts(before, part []Checksum) []Checksum {
 	for i := 0; i < len(part) && before != nil; i++ {
 		c := &part[i]
 		c.From, c.Bytes = before[0].From, before[0].Bytes+c.Bytes
-		c.CRC32C = crc32.Update(before[0].CRC32C, castagnoli, binary.BigEndian.AppendUint32(nil, c.CRC32C))
+		c.CRC32C = crc32c.Update(before[0].CRC32C, binary.BigEndian.AppendUint32(nil, c.CRC32C))
 	}
 	return part
 }

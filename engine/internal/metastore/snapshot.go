@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io/fs"
 	"path"
 	"sync"
@@ -19,6 +18,7 @@ import (
 	"dyno/engine/internal/lifecycle"
 	"dyno/engine/metadata"
 	"dyno/engine/replica"
+	"dyno/internal/crc32c"
 	"dyno/internal/problem"
 	"dyno/wal"
 )
@@ -58,7 +58,7 @@ func (f storedSnapshot) parts() [][]byte {
 func (f storedSnapshot) sum() (sum uint32) {
 	f.Sum = 0
 	for _, part := range f.parts() {
-		sum = crc32.Update(sum, crc32.MakeTable(crc32.Castagnoli), part)
+		sum = crc32c.Update(sum, part)
 	}
 	return sum
 }

@@ -4,25 +4,23 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"hash/crc32"
 
 	"dyno/engine/admin"
 	"dyno/engine/ids"
 	"dyno/engine/internal/hosting"
 	"dyno/engine/replica"
 	"dyno/engine/store"
+	"dyno/internal/crc32c"
 	"dyno/wal"
 )
 
 // pieceBytes is how much data is verified or copied at a time. A larger batch is handled on its own.
 const pieceBytes = 1 << 20
 
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
-
 func checksum(c *admin.Copied) uint32 {
-	sum := crc32.Checksum(c.State, castagnoli)
+	sum := crc32c.Checksum(c.State)
 	for i := range c.Entries {
-		sum = crc32.Update(sum, castagnoli, c.Entries[i].Data)
+		sum = crc32c.Update(sum, c.Entries[i].Data)
 	}
 	return sum
 }

@@ -317,7 +317,7 @@ func resealed(f []byte) []byte {
 		return f
 	}
 	binary.LittleEndian.PutUint32(f[4:], uint32(len(f)-headerBytes))
-	binary.LittleEndian.PutUint32(f, crc32.Checksum(f[4:], castagnoli))
+	binary.LittleEndian.PutUint32(f, crc32.Checksum(f[4:], crc32.MakeTable(crc32.Castagnoli)))
 	return f
 }
 

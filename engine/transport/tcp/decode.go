@@ -3,12 +3,12 @@ package tcp
 import (
 	"encoding/binary"
 	"fmt"
-	"hash/crc32"
 
 	"go.etcd.io/raft/v3/raftpb"
 
 	"dyno/engine/ids"
 	"dyno/engine/transport"
+	"dyno/internal/crc32c"
 )
 
 // decoder decodes frames into messages. The messages' data points into the frame, and all entries of a frame share one
@@ -28,7 +28,7 @@ const lengthsKeepMax = 64 << 10
 
 // decode verifies and decodes a whole frame into d.batch. It fails with ErrCorrupt or ErrMalformed.
 func (d *decoder) decode(f []byte) error {
-	if binary.LittleEndian.Uint32(f) != crc32.Checksum(f[4:], castagnoli) {
+	if binary.LittleEndian.Uint32(f) != crc32c.Checksum(f[4:]) {
 		return ErrCorrupt
 	}
 	messages, entries := binary.LittleEndian.Uint32(f[8:]), binary.LittleEndian.Uint32(f[12:])

@@ -3,12 +3,12 @@ package tcp
 import (
 	"encoding/binary"
 	"fmt"
-	"hash/crc32"
 	"math"
 
 	"go.etcd.io/raft/v3/raftpb"
 
 	"dyno/engine/transport"
+	"dyno/internal/crc32c"
 )
 
 // encoder encodes queued messages into frames, and returns them as pieces for one or more writev calls. One round of
@@ -237,11 +237,11 @@ func (e *encoder) seal() [][]byte {
 		}
 		crc, at := uint32(0), f.head+4
 		for _, c := range e.cuts[f.cuts:end.cuts] {
-			crc = crc32.Update(crc, castagnoli, e.head[at:c.at])
-			crc = crc32.Update(crc, castagnoli, c.data)
+			crc = crc32c.Update(crc, e.head[at:c.at])
+			crc = crc32c.Update(crc, c.data)
 			at = c.at
 		}
-		crc = crc32.Update(crc, castagnoli, e.head[at:end.head])
+		crc = crc32c.Update(crc, e.head[at:end.head])
 		binary.LittleEndian.PutUint32(e.head[f.head:], crc)
 	}
 	at := 0

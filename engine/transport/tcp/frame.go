@@ -2,7 +2,6 @@ package tcp
 
 import (
 	"encoding/binary"
-	"hash/crc32"
 )
 
 const (
@@ -35,8 +34,6 @@ const (
 	entryExplicit    = 1 << 2
 	entryLengthShift = 3
 )
-
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // frameBytes returns the total size of the frame that starts with header.
 func frameBytes(header []byte) int64 {

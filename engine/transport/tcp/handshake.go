@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io"
 	"net"
 	"os"
@@ -12,6 +11,7 @@ import (
 
 	"dyno/engine/ids"
 	"dyno/engine/transport"
+	"dyno/internal/crc32c"
 )
 
 // Magic holds the first bytes on a connection, in both directions. A shared listener uses it to recognise the protocol.
@@ -75,7 +75,7 @@ func (h hello) append(b []byte) []byte {
 	b = binary.LittleEndian.AppendUint32(b, uint32(h.to))
 	b = append(b, byte(h.lane), byte(len(h.cluster)))
 	b = append(b, h.cluster...)
-	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b[start:], castagnoli))
+	return binary.LittleEndian.AppendUint32(b, crc32c.Checksum(b[start:]))
 }
 
 // readHello reads exactly the bytes of a handshake request. If it fails with ErrVersion or ErrProtocol, the caller
@@ -106,7 +106,7 @@ func readHello(r io.Reader) (hello, error) {
 		lane:    transport.Lane(b[16]),
 		cluster: string(whole[18:end]),
 	}
-	if crc32.Checksum(whole[:end], castagnoli) != binary.LittleEndian.Uint32(whole[end:]) ||
+	if crc32c.Checksum(whole[:end]) != binary.LittleEndian.Uint32(whole[end:]) ||
 		len(h.cluster) != int(b[17]) || h.from <= 0 || h.lane >= transport.Lanes {
 		return hello{}, fmt.Errorf("%w: invalid hello %x", ErrProtocol, whole)
 	}
@@ -158,7 +158,7 @@ func (a answer) append(b []byte) []byte {
 	b = append(b, byte(a.code), 0)
 	b = binary.LittleEndian.AppendUint32(b, uint32(a.node))
 	b = binary.LittleEndian.AppendUint32(b, a.frameMax)
-	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b[start:], castagnoli))
+	return binary.LittleEndian.AppendUint32(b, crc32c.Checksum(b[start:]))
 }
 
 func readAnswer(r io.Reader) (answer, error) {
@@ -167,7 +167,7 @@ func readAnswer(r io.Reader) (answer, error) {
 		return answer{}, err
 	}
 	const end = answerBytes - 4
-	if string(b[:len(Magic)]) != Magic || crc32.Checksum(b[:end], castagnoli) != binary.LittleEndian.Uint32(b[end:]) {
+	if string(b[:len(Magic)]) != Magic || crc32c.Checksum(b[:end]) != binary.LittleEndian.Uint32(b[end:]) {
 		return answer{}, fmt.Errorf("%w: invalid handshake response %x", ErrProtocol, b)
 	}
 	return answer{
