@@ -15,7 +15,7 @@
 //
 // Each waiting class also has a guaranteed share of the limit, for which it needs no tokens, so an overload starves no
 // class. Classes that are behind get up to half of the disk together (see Scheduler.SetBehind), and compaction
-// gets more. While the process lacks CPU time, the consumers of a fast disk are hardly paced (see starvedShare).
+// gets more.
 //
 // Callers divide their I/O into pieces of 2 ms, or of the disk's latency (see Scheduler.Piece). That bounds the work
 // that a commit finds in front of it. Reads into the page cache run ahead by at most eight pieces (see

@@ -20,8 +20,9 @@ const (
 	knownFor, exceededFor = 90 * time.Second, 2 * time.Second
 	// A rate rises by the share stepMin in each window. From stepsGrowAt times the limit, the steps grow up to stepMax.
 	stepMin, stepMax, stepsGrowAt = 0.04, 0.5, 1.25
-	// A cut by the factor hiccupFall was probably no limit, so the rate rises by stepMax from the start.
-	hiccupFall = 3
+	// A fall of the rate by the factor steepFall is probably no limit of the disk. After such a cut, the rate rises by
+	// stepMax from the start.
+	steepFall = 3
 	// busy is the share of the limit from which commits leave no idle time.
 	busy = 0.7
 	// usedMin is the share of the rate that a window must have used to justify a higher rate.
@@ -72,7 +73,7 @@ type limit struct {
 	age      time.Duration // the time since the last cut
 	hold     time.Duration // the length of the last hold
 	holdLeft time.Duration // the rate does not rise while this is positive
-	hiccup   bool          // see hiccupFall
+	hiccup   bool          // see steepFall
 
 	// These are moving averages.
 	delivered float64 // the rate of all operations
@@ -270,7 +271,7 @@ func (l *limit) cut(delivered float64) {
 		l.becomeHolding(delivered, holdMin)
 		l.state = searching
 	}
-	l.hiccup = hiccupFall*delivered <= l.withReads() || delivered <= rateMin
+	l.hiccup = steepFall*delivered <= l.withReads() || delivered <= rateMin
 	l.rate, l.delivered = delivered, delivered
 	l.readPrice = 1
 	l.age, l.plateaus = 0, 0

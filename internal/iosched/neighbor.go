@@ -3,21 +3,22 @@ package iosched
 import "time"
 
 const (
-	// A condition lasts if it holds for the share futileShare of the time, as a moving average over futileTime.
-	futileShare, futileTime = 0.6, 2 * time.Second
-	// Another program is suspected if stalls last although the rate has fallen by the factor stalledFall. A much lower
+	// A condition lasts if it holds for the share stalledShare of the time, as a moving average over futileTime.
+	futileTime = 2 * time.Second
+	// Another program is suspected if stalls last although the rate has fallen by the factor steepFall. A much lower
 	// limit excuses slow commits, so from the factor heldFall it suffices that work is held back.
-	stalledFall, heldFall = 3, 12
-	// The pause after a failed trial grows by the factor holdGrowth between these bounds.
-	trialPauseMin, trialPauseMax = 20 * time.Second, 5 * time.Minute
-	// A trial continues for as long as each trialTime delivers trialGain times the paced rate, and leaves commits the
-	// share trialCommits of their rate. It ends after trialMax in any case.
-	trialTime, trialGain, trialCommits, trialMax = 400 * time.Millisecond, 1.5, 0.6, 20 * time.Second
+	heldFall = 12
+	// The pause after a failed trial begins at holdMax, and grows by the factor holdGrowth up to trialPauseMax.
+	trialPauseMax = 5 * time.Minute
+	// A trial continues for as long as each averageTime delivers trialGain times the paced rate, and leaves commits the
+	// share trialCommits of their rate. It ends after holdMax in any case.
+	trialGain, trialCommits = 1.5, 0.6
 	// During a trial, each fair class may use trialShare times the rate that the disk has just delivered. That rate can
 	// grow quickly, but a full disk collects only a short queue.
 	trialShare = 2
-	// Every operation of a trial may wait for the other program, so pieces and frames are larger.
-	trialPieceTime, trialPieceBytesMin, trialFrames = 25 * time.Millisecond, 512 << 10, 4
+	// Every operation of a trial may wait for the other program, so frames are trialFrames times larger. Pieces are
+	// larger too; see Scheduler.pieceBytes.
+	trialFrames = 4
 )
 
 // neighbor detects stalls that another user of the disk causes. See "Other users of the disk" in doc.go.
@@ -28,7 +29,7 @@ type neighbor struct {
 	peak           float64 // the highest value of paced
 
 	trial   bool
-	reached float64       // the rate of the trial's last trialTime
+	reached float64       // the rate of the trial's last averageTime
 	elapsed time.Duration // the length of the trial
 	recent  window        // the sum of the trial's windows that have not been judged
 	pause   time.Duration // the time until the next trial may begin
@@ -50,7 +51,7 @@ func (n *neighbor) judge(w window, limit float64, held bool) {
 		n.judgeTrial(w)
 		return
 	}
-	weight := min(float64(w.length)/float64(futileTime), futileShare/2) // one long stall proves nothing
+	weight := min(float64(w.length)/float64(futileTime), stalledShare/2) // one long stall proves nothing
 	n.stalled = averageShare(n.stalled, weight, w.showsStall())
 	n.held = averageShare(n.held, weight, held)
 	n.paced += 2 * weight * (w.rate(1) - n.paced)
@@ -73,15 +74,15 @@ func averageShare(share, weight float64, holds bool) float64 {
 
 // suspected reports whether another program may have pushed the node down to the given rate.
 func (n *neighbor) suspected(rate float64) bool {
-	stalls := n.stalled >= futileShare && stalledFall*rate <= max(n.peak, rateInitial)
-	starves := n.held >= futileShare && heldFall*rate <= n.peak
+	stalls := n.stalled >= stalledShare && steepFall*rate <= max(n.peak, rateInitial)
+	starves := n.held >= stalledShare && heldFall*rate <= n.peak
 	return stalls || starves
 }
 
 func (n *neighbor) judgeTrial(w window) {
 	r := &n.recent
 	r.add(w)
-	if r.length < trialTime {
+	if r.length < averageTime {
 		return
 	}
 	n.reached = r.rate(1)
@@ -89,11 +90,11 @@ func (n *neighbor) judgeTrial(w window) {
 	if n.elapsed >= futileTime { // a shorter gain may only have filled the disk's queue
 		n.backoff = 0
 	} else if !gained {
-		n.backoff = min(max(holdGrowth*n.backoff, trialPauseMin), trialPauseMax)
+		n.backoff = min(max(holdGrowth*n.backoff, holdMax), trialPauseMax)
 		n.pause = n.backoff
 	}
 	n.elapsed, *r = n.elapsed+r.length, window{}
-	if !gained || n.elapsed >= trialMax {
+	if !gained || n.elapsed >= holdMax {
 		n.trial = false
 		n.stalled, n.held = 0, 0
 	}

@@ -7,7 +7,7 @@ import (
 
 // If the node's own commits overload the disk, there are no trials. If the disk has become slower, they stay rare.
 func TestOverloadCausesFewTrials(t *testing.T) {
-	for peak, want := range map[float64]time.Duration{rate: 0, 10 * rate: 4 * trialTime} {
+	for peak, want := range map[float64]time.Duration{rate: 0, 10 * rate: 4 * averageTime} {
 		n, tried := neighbor{peak: peak}, time.Duration(0)
 		for range 10 * time.Minute / windowLength {
 			w := commitWindow(rate, 1)
@@ -18,27 +18,6 @@ func TestOverloadCausesFewTrials(t *testing.T) {
 		}
 		if tried != want {
 			t.Errorf("with a peak of %.3g, trials took %v, want %v", peak, tried, want)
-		}
-	}
-}
-
-// If the process lacks CPU time, the consumers of a fast disk may exceed its limit. Other work stays paced.
-func TestStarvedProcessFreesConsumers(t *testing.T) {
-	for _, c := range []struct {
-		peak  float64
-		late  time.Duration
-		class Class
-		freed bool
-	}{{10 * rate, 30 * ms, Consumer, true}, {10 * rate, 5 * ms, Consumer, false}, {2 * rate, 30 * ms, Consumer, false},
-		{10 * rate, 30 * ms, Compaction, false}} {
-		s := New(Limits{})
-		s.neighbor.peak, s.window.late = c.peak, c.late
-		now := s.windowStart + windowLength
-		if s.advance(now); s.share(c.class, now) > 1 != c.freed || s.share(c.class, now+starvedFor) > 1 {
-			t.Errorf("%+v: the share is %v", c, s.share(c.class, now))
-		}
-		if s.limit = newLimit(c.peak); s.share(c.class, now) > 1 {
-			t.Errorf("%+v: the class may exceed a stated limit", c)
 		}
 	}
 }

@@ -32,7 +32,7 @@ func (s *Scheduler) pieceBytes(c Class, a access) int64 {
 		rate = s.limit.withReads()
 	}
 	if s.neighbor.trial && !c.Idle() {
-		length, least = max(length, trialPieceTime), trialPieceBytesMin
+		length, least = max(length, transferMax), frameBytesMin
 	}
 	return int64(min(max(rate*length.Seconds(), s.opBytes, least), pieceBytesMax)) / pageBytes * pageBytes
 }
@@ -49,7 +49,7 @@ func (s *Scheduler) WaitLoad(c Class, bytes, ops int64) (await bool) {
 	s.WaitRead(c, bytes, ops)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if now := s.now(); s.exempt(c, now) || s.hardlyPaced(c, now) {
+	if s.exempt(c, s.now()) {
 		return false
 	}
 	s.loading += int64(s.cost(bytes, ops))

@@ -14,8 +14,6 @@ const (
 	usable = 0.97
 	// pieceTime is the disk time of one piece. burstTime is the capacity of a token bucket, which covers a late timer.
 	pieceTime, burstTime = 2 * time.Millisecond, 3 * time.Millisecond
-	// debtMax is how far the bucket can be overdrawn, so that waiting work resumes soon after an overload.
-	debtMax = 100 * time.Millisecond
 	// quietAfter is the time without a commit after which the fair classes stop waiting.
 	quietAfter = 500 * time.Millisecond
 	// opBytesDefault is the price of a small operation, unless both limits are stated.
@@ -24,11 +22,6 @@ const (
 	pieceBytesMin, pieceBytesMax, pageBytes = 16 << 10, 1 << 20, 4 << 10
 	// prepaidMax limits the credit from appends that never happen.
 	prepaidMax = 2 << 20
-	// timerSlack is how late a timer may fire before the delay is blamed on the processors.
-	timerSlack = 2 * time.Millisecond
-	// The process lacks CPU time for starvedFor after a window in which the timer was late for the share starvedShare.
-	// Commits are then slow for that reason, so pacing the consumers of a disk with fastRate would only slow them too.
-	starvedShare, starvedFor, fastRate = 0.15, time.Second, 64e6
 )
 
 // Limits are the stated limits of a disk, for reads and writes together. A value of 0 is not stated.
@@ -58,24 +51,24 @@ type Scheduler struct {
 	timer           *time.Timer
 	timerDue        time.Duration // 0 if the timer is not set
 
-	window       window
-	windowStart  time.Duration
-	latencies    [Classes][2]latency // of operations with and without bytes
-	commits      commits
-	admissions   int64         // counts the operations of the classes that can wait
-	lastFair     time.Duration // when a fair class was last admitted
-	fairWaited   time.Duration // when a fair class last found no tokens
-	starvedUntil time.Duration // see starvedShare
-	prepaid      int64         // see Prepay
-	loading      int64         // the cost of the loads that may be in the disk's queue; see WaitLoad
-	saturated    time.Duration // see Stats.Saturated
+	window      window
+	windowStart time.Duration
+	latencies   [Classes][2]latency // of operations with and without bytes
+	commits     commits
+	admissions  int64         // counts the operations of the classes that can wait
+	lastFair    time.Duration // when a fair class was last admitted
+	fairWaited  time.Duration // when a fair class last found no tokens
+	prepaid     int64         // see Prepay
+	loading     int64         // the cost of the loads that may be in the disk's queue; see WaitLoad
+	saturated   time.Duration // see Stats.Saturated
 }
 
 // bucket is a token bucket, represented by the time at which it has tokens again.
+// It can be overdrawn by one window, so that waiting work resumes soon after an overload.
 type bucket time.Duration
 
 func (b *bucket) charge(now, cost time.Duration) {
-	*b = bucket(min(max(time.Duration(*b), now-burstTime)+cost, now+max(debtMax, cost)))
+	*b = bucket(min(max(time.Duration(*b), now-burstTime)+cost, now+max(windowLength, cost)))
 }
 
 // queue is the state of one class.
@@ -258,20 +251,12 @@ func (s *Scheduler) guaranteed(c Class) time.Duration {
 }
 
 // share returns the share of the limit that is guaranteed to a class at present.
-func (s *Scheduler) share(c Class, now time.Duration) float64 {
+func (s *Scheduler) share(c Class) float64 {
 	share := s.neighbor.share(c, s.limit.rate)
 	if behind := s.queues[c].behind; c == Compaction {
 		return max(share, behind*behind*compactionShare)
 	}
-	if s.hardlyPaced(c, now) {
-		return max(share, trialShare*max(1, s.neighbor.peak/s.limit.rate))
-	}
 	return share
-}
-
-// hardlyPaced reports whether a class is spared because the process lacks CPU time; see starvedShare.
-func (s *Scheduler) hardlyPaced(c Class, now time.Duration) bool {
-	return c == Consumer && now < s.starvedUntil && s.neighbor.peak >= fastRate && s.limit.ceiling == rateMax
 }
 
 // yields reports whether a class is limited to its guaranteed share even if there are tokens:
@@ -322,7 +307,7 @@ func (s *Scheduler) admit(c Class, r request, now time.Duration) {
 	after := func(due time.Duration, share float64) time.Duration {
 		return min(max(due, now-burstTime), now) + s.diskTime(cost, share)
 	}
-	if q.guaranteed = after(q.guaranteed, s.share(c, now)); s.behind(c) > 0 {
+	if q.guaranteed = after(q.guaranteed, s.share(c)); s.behind(c) > 0 {
 		s.urgent = after(s.urgent, share+s.mostBehind()*(behindShare-share))
 	}
 	if q.served = max(q.served, s.turn); !c.immediate() {
@@ -415,9 +400,6 @@ func (s *Scheduler) onTimer() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := s.now()
-	if late := now - s.timerDue; s.timerDue > 0 && late > timerSlack {
-		s.window.late += late
-	}
 	s.timerDue = 0
 	s.advance(now)
 	s.dispatch(now)
@@ -429,9 +411,6 @@ func (s *Scheduler) advance(now time.Duration) {
 	w.length = now - s.windowStart
 	if s.unpaced || w.length < windowLength || s.commits.deadline > 0 {
 		return
-	}
-	if float64(w.late) >= starvedShare*float64(w.length) {
-		s.starvedUntil = now + starvedFor
 	}
 	s.limit.judge(*w)
 	s.neighbor.judge(*w, s.limit.rate, max(s.fairWaited, s.commits.limited) >= s.windowStart)

@@ -157,7 +157,7 @@ func (s *Scheduler) drain(now, queued time.Duration, last bool) {
 		return
 	}
 	if excess := c.queued - burstTime - s.usualCommit(); excess > 0 && s.limit.known() {
-		s.bucket.charge(now, min(excess, debtMax))
+		s.bucket.charge(now, min(excess, windowLength))
 	}
 	c.queued = 0
 }

@@ -17,7 +17,6 @@ type window struct {
 	changes       float64       // not part of writes; see Scheduler.WaitChange
 	stall         time.Duration // how much longer than usual the timed operations took
 	committing    time.Duration // how long the operations of commits took, apart from their usual latency
-	late          time.Duration // how long the timer was late; see starvedShare
 	waited        bool          // work has waited for tokens
 }
 
