@@ -119,3 +119,18 @@ func TestCheckpointsYield(t *testing.T) {
 		}
 	})
 }
+
+// Each probe of a real limit stalls the commits, so sorting must stay within a limit that is known.
+func TestSortingProbesNoLimit(t *testing.T) {
+	for class, probes := range map[Class]bool{Sort: false, Zeros: false, Checkpoint: true} {
+		runBed(t, Limits{}, &disk{rate: 10 * rate}, func(t *testing.T, b *bed) {
+			b.update(func() { b.limit = learnt(rate) })
+			b.SetBehind(Checkpoint, wellBehind)
+			b.produce(rate / 4)
+			b.work(class)
+			if _, rates := b.measure(20 * time.Second); rates[class] > rate != probes || rates[class] < rate/2 {
+				t.Errorf("%v gets %.3g bytes/s with a known limit of %.3g", class, rates[class], rate)
+			}
+		})
+	}
+}

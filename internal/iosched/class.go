@@ -48,3 +48,7 @@ func (c Class) String() string { return classes[c].name }
 func (c Class) Idle() bool { return c >= Sort }
 
 func (c Class) immediate() bool { return c <= Metadata }
+
+// probes reports whether the class may exceed a known limit, to find out whether the disk has become faster. Each probe
+// of a real limit stalls the commits, and nobody waits for sorting or for zeros.
+func (c Class) probes() bool { return c != Sort && c != Zeros }

@@ -39,9 +39,9 @@
 //     long stall.
 //   - Holding: the rate stays at the limit. That time grows from 0.3 s to 20 s while the probes keep ending at the same
 //     rate, so a real limit is rarely exceeded and a false alarm is soon forgotten.
-//   - Probing: the rate rises in growing steps while work waits. If that work reads, the price of reads falls instead,
-//     because some disks limit reads and writes separately. If a higher rate yields only the limit, that counts as a
-//     stall too.
+//   - Probing: the rate rises in growing steps while work other than sorting and zeros waits. If that work reads, the
+//     price of reads falls instead, because some disks limit reads and writes separately. If a higher rate yields only
+//     the limit, that counts as a stall too.
 //   - Doubting: a single cut below the limit counts as a hiccup. It lowers the rate, but not the limit.
 //
 // A limit expires 90 s after the last cut, or after 2 s if commits exceed it and leave the disk idle for much of the

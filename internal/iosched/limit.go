@@ -168,7 +168,8 @@ func (l *limit) judgeCalm(w window) {
 		l.cut(w.rate(1))
 		return
 	}
-	mayRise := l.holdLeft <= 0 || l.state == doubting
+	holds := l.holdLeft > 0 || l.known() && !w.wantsProbe
+	mayRise := !holds || l.state == doubting
 	if mayRise && w.waited && w.stall < stallMin/2 {
 		l.raise(w)
 	}

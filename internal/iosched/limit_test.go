@@ -12,7 +12,7 @@ func TestPlateauEndsAnAttempt(t *testing.T) {
 	l.cut(rate)
 	for range 300 {
 		delivered := min(usable*l.rate, rate) * windowLength.Seconds()
-		l.judge(window{length: windowLength, writes: delivered, commits: delivered / 4, waited: true})
+		l.judge(window{length: windowLength, writes: delivered, commits: delivered / 4, waited: true, wantsProbe: true})
 		if l.rate > 1.1*rate {
 			above++
 		}
@@ -27,7 +27,7 @@ func TestReadPriceFollowsTheReads(t *testing.T) {
 	l, seconds := newLimit(0), windowLength.Seconds()
 	for range 100 {
 		l.judge(window{length: windowLength, writes: rateInitial * seconds, commits: rateInitial * seconds,
-			reads: rate * seconds, waited: true})
+			reads: rate * seconds, waited: true, wantsProbe: true})
 	}
 	if allowed := l.withReads() - rateInitial; allowed > 4*rate {
 		t.Errorf("reads of %.3g bytes/s may rise to %.3g without a check", rate, allowed)
@@ -84,7 +84,7 @@ func TestHiccupsAreNoLimit(t *testing.T) {
 	for _, every := range []int{15, 30, 60} {
 		l, sum := newLimit(0), 0.0
 		for i := range 1200 {
-			w := window{length: windowLength, commits: fast / 500, waited: true}
+			w := window{length: windowLength, commits: fast / 500, waited: true, wantsProbe: true}
 			if w.writes = min(usable*l.rate, fast) * windowLength.Seconds(); i%every >= every-cutWindows {
 				w.writes, w.stall = min(w.writes, fast/50), windowLength/2
 			}
@@ -117,7 +117,7 @@ func TestPauseBetweenHiccupsIsNoLimit(t *testing.T) {
 // usedWindow is a window in which waiting work has written all that the limit allows.
 func usedWindow(l *limit) window {
 	bytes := usable * l.rate * windowLength.Seconds()
-	return window{length: windowLength, writes: bytes, commits: bytes / 10, waited: true}
+	return window{length: windowLength, writes: bytes, commits: bytes / 10, waited: true, wantsProbe: true}
 }
 
 // stallAt passes as many stalled windows to the limit as a cut needs.
@@ -125,7 +125,7 @@ func stallAt(l *limit, writes, reads float64) {
 	seconds := windowLength.Seconds()
 	for range cutWindows {
 		l.judge(window{length: windowLength, writes: writes * seconds, reads: reads * seconds, stall: 4 * stallMin,
-			waited: true})
+			waited: true, wantsProbe: true})
 	}
 }
 

@@ -343,10 +343,16 @@ func (s *Scheduler) dispatch(now time.Duration) {
 func (s *Scheduler) noteWaiters(now time.Duration) {
 	for c := range Classes {
 		if len(s.queues[c].waiters) > 0 && !s.yields(c, now) && now >= s.commits.whole {
-			if s.window.waited = true; !c.Idle() {
-				s.fairWaited = now
-			}
+			s.noteWait(c, now)
 		}
+	}
+}
+
+func (s *Scheduler) noteWait(c Class, now time.Duration) {
+	s.window.waited = true
+	s.window.wantsProbe = s.window.wantsProbe || c.probes()
+	if !c.Idle() {
+		s.fairWaited = now
 	}
 }
 

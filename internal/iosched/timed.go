@@ -100,7 +100,9 @@ func (s *Scheduler) TryBegin(c Class, bytes, ops int64) (op Op, retry time.Durat
 	if s.yields(c, now) {
 		return Op{}, windowLength
 	}
-	s.window.waited = s.window.waited || now >= s.commits.whole
+	if now >= s.commits.whole {
+		s.noteWait(c, now)
+	}
 	return Op{}, max(min(time.Duration(s.bucket), s.guaranteed(c))-now, time.Millisecond)
 }
 

@@ -18,6 +18,7 @@ type window struct {
 	stall         time.Duration // how much longer than usual the timed operations took
 	committing    time.Duration // how long the operations of commits took, apart from their usual latency
 	waited        bool          // work has waited for tokens
+	wantsProbe    bool          // such work is worth a probe; see Class.probes
 }
 
 func (w *window) add(o window) {
