@@ -4,14 +4,9 @@ import (
 	"cmp"
 	"fmt"
 	"math/rand/v2"
-	"reflect"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
-
-	"dyno/internal/textfile"
 )
 
 // ClientSettings makes the clients behave like an application's clients. A zero field selects the default. The fetch
@@ -50,76 +45,6 @@ const (
 	fetchMaxBytes, partitionFetchBytes = 16 << 20, 4 << 20
 	fetchBytesLimit                    = 100 << 20 // the largest response that franz-go accepts by default
 )
-
-// clientFile holds the client settings of a workload file.
-type clientFile struct {
-	FetchMinBytes  string `yaml:"fetch-min-bytes" doc:"bytes that a broker collects before it answers a fetch (default 1)"`
-	FetchMaxBytes  string `yaml:"fetch-max-bytes" doc:"maximum size of a fetch response (default 16MiB)"`
-	PartitionBytes string `yaml:"max-partition-fetch-bytes" doc:"maximum size of one partition's part of a fetch response (default 4MiB)"`
-	FetchMaxWait   string `yaml:"fetch-max-wait-ms" doc:"how long a broker waits for fetch-min-bytes (default 500)"`
-	Rack           string `yaml:"client-rack" doc:"the consumers' rack, so that they can fetch from a follower"`
-	GroupProtocol  string `yaml:"group-protocol" doc:"with groups: classic, or consumer for KIP-848 (default classic)"`
-	Inflight       string `yaml:"max-in-flight-requests-per-connection" doc:"the same as --inflight"`
-	Backoff        string `yaml:"retry-backoff-ms" doc:"first pause before a retry (default 100)"`
-	BackoffMax     string `yaml:"retry-backoff-max-ms" doc:"longest pause before a retry (default 1000)"`
-	ProcessingTime string `yaml:"processing-time" doc:"how long a consumer works on each record, such as 2ms (default 0)"`
-	StickyBytes    string `yaml:"sticky-bytes" doc:"bytes without a key that go to one partition in a row (default up to 64KiB)"`
-}
-
-const inflightKey = "max-in-flight-requests-per-connection"
-
-// ClientKeys lists the settings that Config.SetClient accepts. Most have Kafka's names, with hyphens for the dots.
-func ClientKeys() []textfile.Key { return textfile.Keys(clientFile{}) }
-
-// value returns the text of a key, or false if the key is not a client setting.
-func (f *clientFile) value(key string) (string, bool) {
-	for field, value := range reflect.ValueOf(f).Elem().Fields() {
-		if field.Tag.Get("yaml") == key {
-			return value.String(), true
-		}
-	}
-	return "", false
-}
-
-// SetClient parses one of the settings that ClientKeys lists. Errors wrap ErrUsage.
-func (c *Config) SetClient(name, text string) error {
-	s := &c.Client
-	if to := map[string]*string{"client-rack": &s.Rack, "group-protocol": &s.GroupProtocol}[name]; to != nil {
-		if *to = text; to == &s.GroupProtocol {
-			*to = strings.ToLower(text)
-		}
-		return nil
-	}
-	if to := map[string]*int{"fetch-min-bytes": &s.FetchMinBytes, "fetch-max-bytes": &s.FetchMaxBytes,
-		"max-partition-fetch-bytes": &s.MaxPartitionFetchBytes, "sticky-bytes": &s.StickyBytes}[name]; to != nil {
-		n, err := ParseBytes(name, text)
-		*to = int(n)
-		return cmp.Or(err, positive(name, n))
-	}
-	if name == "processing-time" {
-		d, err := time.ParseDuration(strings.ReplaceAll(text, " ", ""))
-		if s.ProcessingTime = d; err != nil {
-			return usage("%s %q: want a time with a unit, such as 2ms", name, text)
-		}
-		return nil
-	}
-	n, err := strconv.ParseUint(strings.ReplaceAll(text, "_", ""), 10, 31)
-	to := map[string]*time.Duration{"fetch-max-wait-ms": &s.FetchMaxWait, "retry-backoff-ms": &s.RetryBackoff,
-		"retry-backoff-max-ms": &s.RetryBackoffMax}[name]
-	switch {
-	case to == nil && name != inflightKey:
-		return usage("unknown client setting %q", name)
-	case err == nil && to == &s.FetchMaxWait: // franz-go accepts no shorter wait
-		*to = max(time.Duration(n)*time.Millisecond, retryEveryMin)
-	case err != nil || n == 0:
-		return usage("%s %q: want a whole number above 0", name, text)
-	case to == nil:
-		c.Inflight = int(n)
-	default:
-		*to = time.Duration(n) * time.Millisecond
-	}
-	return nil
-}
 
 func (c *Config) validateClient() error {
 	s := &c.Client

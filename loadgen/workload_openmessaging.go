@@ -89,7 +89,7 @@ func isOpenMessaging(keys []string) bool {
 	return among(OpenMessagingKeys()) && !among(WorkloadKeys())
 }
 
-// translate converts an OpenMessaging Benchmark workload to a workloadFile. It adds the samples directly to cfg.
+// translate converts an OpenMessaging Benchmark workload to dyno's keys. It adds the samples directly to cfg.
 func (w *workloadReader) translate(cfg *Config) error {
 	if w.has("driverClass") {
 		return w.doc.Errorf("driverClass", "this is a driver file, not a workload: give its settings as flags")
@@ -105,7 +105,7 @@ func (w *workloadReader) translate(cfg *Config) error {
 	if err := w.doc.Decode(&o); err != nil {
 		return err
 	}
-	w.keys, w.from = nil, map[string]string{}
+	w.keys, w.texts, w.from = nil, map[string][]string{}, map[string]string{}
 	rng := rand.NewChaCha8([32]byte{}) // every run gets the same samples
 	if err := cmp.Or(w.translatePace(&o, cfg), w.translateClients(&o, cfg), w.translateKeys(&o, cfg, rng)); err != nil {
 		return err
@@ -113,53 +113,56 @@ func (w *workloadReader) translate(cfg *Config) error {
 	return w.translateValues(&o, cfg, rng)
 }
 
+// add adds a key to the workload.
+func (w *workloadReader) add(key, text string) {
+	w.keys = append(w.keys, key)
+	w.texts[key] = []string{text}
+}
+
 // translated adds a key to the workload if the file has a value for the OpenMessaging key, and reports whether it has.
-func (w *workloadReader) translated(key, original string) bool {
+func (w *workloadReader) translated(key, original, text string) bool {
 	present := slices.Contains(w.doc.Keys(), original) && !w.doc.Empty(original)
 	if present {
-		w.keys, w.from[key] = append(w.keys, key), original
+		w.add(key, text)
+		w.from[key] = original
 	}
 	return present
 }
 
+func decimal(v float64) string { return strconv.FormatFloat(v, 'f', -1, 64) }
+
 // translatePace translates the rate and the durations.
 func (w *workloadReader) translatePace(o *openMessagingFile, cfg *Config) error {
-	f := &w.file
 	switch {
 	case len(o.RateList) > 0:
-		w.translated("rate-curve", "producerRateList")
-		f.RateCurve = o.rateCurve()
+		w.translated("rate-curve", "producerRateList", o.rateCurve())
 	case w.overridden("rate"):
 	case o.ProducerRate == 0 && (len(o.ConsumeOnly) > 0 || o.Producers == 0 && w.has("producersPerTopic")):
 	case o.ProducerRate >= saturatingRate:
-		f.Saturate = w.translated("saturate", "producerRate")
+		w.translated("saturate", "producerRate", "true")
 		w.note("producerRate: %.0f means no limit: the load saturates the cluster", o.ProducerRate)
-	case w.translated("rate", "producerRate") && o.ProducerRate == 0:
+	case w.translated("rate", "producerRate", decimal(o.ProducerRate)) && o.ProducerRate == 0:
 		return w.doc.Errorf("producerRate", "producerRate: 0 requests a search for the maximum rate: use dyno "+
 			"maxrate --workload, or give --rate or --saturate")
-	default:
-		f.Rate = fmt.Sprint(o.ProducerRate)
 	}
-	w.translated("duration", "testDurationMinutes")
-	f.Duration, f.Warmup = time.Duration(o.Duration)*time.Minute, time.Duration(o.Warmup)*time.Minute
-	if !w.translated("warmup", "warmupDurationMinutes") {
-		w.keys, f.Warmup = append(w.keys, "warmup"), min(time.Minute, f.Duration)
-		if w.overridden("duration") {
-			f.Warmup = min(time.Minute, cfg.Duration)
-		}
+	duration, warmup := time.Duration(o.Duration)*time.Minute, time.Duration(o.Warmup)*time.Minute
+	w.translated("duration", "testDurationMinutes", duration.String())
+	if w.overridden("duration") {
+		duration = cfg.Duration
+	}
+	if !w.translated("warmup", "warmupDurationMinutes", warmup.String()) {
+		w.add("warmup", min(time.Minute, duration).String())
 	}
 	if o.BacklogGB != 0 {
-		w.translated("backlog", "consumerBacklogSizeGB")
-		w.translated("backlog-drain", "backlogDrainRatio")
+		w.translated("backlog", "consumerBacklogSizeGB", decimal(o.BacklogGB)+"GiB")
 		// A ratio of 0 does not wait for the consumers, but a BacklogDrain of 0 would select the default.
-		f.Backlog = strconv.FormatFloat(o.BacklogGB, 'f', -1, 64) + "GiB"
-		f.BacklogDrain = cmp.Or(o.DrainRatio, math.SmallestNonzeroFloat32)
+		w.translated("backlog-drain", "backlogDrainRatio", decimal(cmp.Or(o.DrainRatio, math.SmallestNonzeroFloat32)))
 	}
 	return nil
 }
 
 // rateCurve returns producerRateList in the text form of a curve. A malformed point stays malformed.
-func (o *openMessagingFile) rateCurve() textfile.Inline {
+func (o *openMessagingFile) rateCurve() string {
 	var points []string
 	for _, p := range o.RateList {
 		switch len(p) {
@@ -171,7 +174,7 @@ func (o *openMessagingFile) rateCurve() textfile.Inline {
 			points = append(points, fmt.Sprint(p, "="))
 		}
 	}
-	return textfile.Inline(strings.Join(points, ","))
+	return strings.Join(points, ",")
 }
 
 // translateSizes translates messageSizeDistribution, whose values are always generated.
@@ -181,13 +184,17 @@ func (w *workloadReader) translateSizes(o *openMessagingFile) {
 	for _, sizes := range slices.Sorted(maps.Keys(o.Sizes)) {
 		ranges = append(ranges, binary.Replace(strings.ToUpper(sizes))+"="+o.Sizes[sizes])
 	}
-	w.translated("size", "messageSizeDistribution")
-	w.file.Size = textfile.Inline(strings.Join(ranges, ","))
-	if o.Random && w.translated("compressibility", "randomBytesRatio") {
-		w.file.Compressibility = 1 - o.RandomBytes
-	}
+	w.translated("size", "messageSizeDistribution", strings.Join(ranges, ","))
+	w.translateCompressibility(o)
 	if o.PayloadFile != "" {
 		w.note("payloadFile is ignored, because messageSizeDistribution selects generated values")
+	}
+}
+
+// translateCompressibility applies the share of random bytes to generated values.
+func (w *workloadReader) translateCompressibility(o *openMessagingFile) {
+	if o.Random {
+		w.translated("compressibility", "randomBytesRatio", decimal(1-o.RandomBytes))
 	}
 }
 
@@ -202,32 +209,28 @@ func (w *workloadReader) translateClients(o *openMessagingFile, cfg *Config) err
 		list, o.Existing, o.Subscriptions = "existingProduceTopicList", o.ProduceOnly, 0
 	case len(o.ConsumeOnly) > 0:
 		list, o.Existing, o.Producers = "existingConsumeTopicList", o.ConsumeOnly, 0
-		w.keys = append(w.keys, "producers")
+		w.add("producers", "0")
 	}
 	if len(o.Existing) > 0 && !w.given("topic") {
 		return w.doc.Errorf(list, "%s: to use these topics, give --topic %q", list, strings.Join(o.Existing, ","))
 	}
-	f := &w.file
 	if len(o.Existing) == 0 {
-		w.translated("topics", "topics")
-		w.translated("partitions", "partitionsPerTopic")
+		w.translated("topics", "topics", strconv.Itoa(o.Topics))
+		w.translated("partitions", "partitionsPerTopic", strconv.Itoa(o.Partitions))
 	}
-	f.Topics, f.Partitions = o.Topics, o.Partitions
 	topics := o.Topics
 	if w.given("topics") {
 		topics = cfg.Topics
 	}
 	topics = max(topics, 1) * (strings.Count(cfg.Topic, ",") + 1)
-	w.translated("producers", "producersPerTopic")
-	f.Producers = topics * o.Producers
+	w.translated("producers", "producersPerTopic", strconv.Itoa(topics*o.Producers))
 	if o.Subscriptions != 0 && o.Consumers != 0 {
-		w.translated("groups", "subscriptionsPerTopic")
-		w.translated("consumers", "consumerPerSubscription")
-		f.Groups, f.Consumers = o.Subscriptions, o.Consumers
+		w.translated("groups", "subscriptionsPerTopic", strconv.Itoa(o.Subscriptions))
+		w.translated("consumers", "consumerPerSubscription", strconv.Itoa(o.Consumers))
 	}
 	if topics > 1 && !slices.ContainsFunc([]string{"producers", "closed-loop", "groups", "consumers"}, w.given) {
 		w.note("clients are counted per topic: %d topics have %d producers and %d consumers in total", topics,
-			f.Producers, topics*f.Groups*f.Consumers)
+			topics*o.Producers, topics*o.Subscriptions*o.Consumers)
 	}
 	return nil
 }
@@ -267,10 +270,9 @@ func (w *workloadReader) translateValues(o *openMessagingFile, cfg *Config, rng 
 	if len(o.Sizes) > 0 {
 		w.translateSizes(o)
 		return nil
-	} else if !w.translated("size", "messageSize") {
+	} else if !w.translated("size", "messageSize", strconv.Itoa(o.Size)) {
 		o.Size = 1024
 	}
-	w.file.Size = textfile.Inline(strconv.Itoa(o.Size))
 	var values [][]byte
 	switch {
 	case o.Size < 1 || o.Size > recordBytesMax:
@@ -278,9 +280,7 @@ func (w *workloadReader) translateValues(o *openMessagingFile, cfg *Config, rng 
 	case o.Random && (o.RandomBytes < 0 || o.RandomBytes > 1 || o.PoolSize < 0):
 		return w.doc.Errorf("useRandomizedPayloads", "want a randomBytesRatio of 0 to 1 and a positive pool size")
 	case w.overridden("values-from") || !o.Random && o.PayloadFile == "":
-		if o.Random && w.translated("compressibility", "randomBytesRatio") {
-			w.file.Compressibility = 1 - o.RandomBytes
-		}
+		w.translateCompressibility(o)
 		return nil
 	case o.Random:
 		values = o.drawFromPool(rng)

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
-	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -14,38 +13,6 @@ import (
 	"dyno/loadgen/internal/proof"
 	"dyno/loadgen/internal/shape"
 )
-
-// SetShape parses one of the settings rate, rate-curve, topic-weights, partition-weights and header-bytes. Set the rate
-// last: a rate in bytes depends on the size of the records, and a multiple such as 3x multiplies the current rate.
-// Errors wrap ErrUsage.
-func (c *Config) SetShape(name, text string) (err error) {
-	w := &c.Workload
-	weights := *cmp.Or(w.Weights, new(shape.Weights)) // copies of a Config share the pointer
-	switch name {
-	case "rate":
-		err = c.setRate(text)
-	case "rate-curve":
-		if c.Profile.Curve, err = shape.ParseCurve(text); err == nil {
-			c.Rate = cmp.Or(c.Rate, c.Profile.Curve.Mean())
-		}
-	case "topic-weights":
-		weights.Topics, err = shape.ParseWeights(text)
-		if w.Weights = &weights; c.Topics == 0 && !strings.Contains(c.Topic, ",") {
-			c.Topics = len(weights.Topics)
-		}
-	case "partition-weights":
-		weights.Partitions, err = shape.ParseLists(text)
-		w.Weights = &weights
-	case "header-bytes":
-		w.HeaderBytes, err = shape.ParseBytes(text)
-	default:
-		return usage("unknown setting %q", name)
-	}
-	if err != nil {
-		return usage("%s: %w", name, err)
-	}
-	return nil
-}
 
 func (c *Config) setRate(text string) error {
 	rate, unit, err := shape.ParseRate(text)

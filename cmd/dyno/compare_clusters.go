@@ -22,7 +22,7 @@ import (
 type clusterPairFlags struct {
 	cfg      bench.ClustersConfig
 	a, b     clusterFlags
-	saturate bool
+	settings settingFlags
 	workload string
 }
 
@@ -42,13 +42,13 @@ func (fl *clusterPairFlags) add(cmd *cobra.Command) {
 		"instead of --b: shell command that changes a setting of cluster A; dyno appends the word a or b")
 	f.StringVar(&fl.workload, "workload", "",
 		"YAML file with the workload, whose metrics then decide the verdict; see: dyno help workload")
-	f.Var(&unitFlag{"0", "float64"}, "rate",
-		"`rate` such as 10k, 5MB/s, or 3x the workload's rate; latency then decides the verdict")
-	f.BoolVar(&fl.saturate, "saturate", false,
-		"send as fast as each cluster accepts; throughput then decides the verdict")
-	f.StringVar(&c.Load.Topic, "topic", "", "name of the topic to create (default dyno-compare-RANDOM)")
-	f.IntVar(&c.Load.Partitions, "partitions", 0, "number of partitions (default 8)")
-	f.IntVar(&c.Load.RF, "rf", 0, "replication factor (default 3, or the number of brokers if that is lower)")
+	table := loadgen.Settings(&c.Load).Select("rate", "saturate", "topic", "partitions", "rf")
+	table.Find("rate").Details += "; latency then decides the verdict"
+	table.Find("saturate").Details = "; throughput then decides the verdict"
+	table.Adapt("topic", "name of the topic to create (default dyno-compare-RANDOM)", "")
+	table.Adapt("partitions", "number of partitions (default 8)", "")
+	table.Adapt("rf", "replication factor (default 3, or the number of brokers if that is lower)", "")
+	fl.settings = addSettings(f, table)
 	f.DurationVar(&c.Settle, "settle", 0,
 		"clusters: how long each cluster is loaded at most until it is steady; 0 skips that load (default 5m); "+
 			"images: length of the warm-up after each start (default 3s)")
@@ -66,10 +66,12 @@ func (fl *clusterPairFlags) add(cmd *cobra.Command) {
 // apply completes fl.cfg from the flags, the login files and the workload.
 func (fl *clusterPairFlags) apply(cmd *cobra.Command, agents *agentFlags) error {
 	given, c := cmd.Flags().Changed, &fl.cfg
-	if err := cmp.Or(noZeros(cmd, "rate", "partitions", "rf", "nodes"), fl.applyImages(cmd, agents),
-		fl.a.apply(&c.A.Brokers, &c.A.TLS, &c.A.SASL), fl.b.apply(&c.B.Brokers, &c.B.TLS, &c.B.SASL)); err != nil {
+	if err := cmp.Or(noZeros(cmd, "rate", "partitions", "rf", "nodes"), fl.settings.apply(cmd),
+		fl.applyImages(cmd, agents), fl.a.apply(&c.A.Brokers, &c.A.TLS, &c.A.SASL),
+		fl.b.apply(&c.B.Brokers, &c.B.TLS, &c.B.SASL)); err != nil {
 		return err
 	}
+	saturates := fl.settings.isOn("saturate")
 	fl.a.noteUnused(cmd)
 	fl.b.noteUnused(cmd)
 	c.Command = repeatCommand(cmd)
@@ -79,9 +81,9 @@ func (fl *clusterPairFlags) apply(cmd *cobra.Command, agents *agentFlags) error 
 		}
 	}
 	switch {
-	case given("rate") && fl.saturate:
+	case given("rate") && saturates:
 		return usageError("want only one of --rate and --saturate")
-	case fl.workload == "" && !given("rate") && !fl.saturate:
+	case fl.workload == "" && !given("rate") && !saturates:
 		const choices = "give --rate, --saturate, or a --workload with a rate"
 		if c.Images.A != "" {
 			return usageError("say how hard to load the images: " + choices)
@@ -89,10 +91,10 @@ func (fl *clusterPairFlags) apply(cmd *cobra.Command, agents *agentFlags) error 
 		return usageError("the clusters may be live, so say how hard to load them: " + choices)
 	}
 	c.Load.Create = true // the workload's partitions and topic configs apply only to new topics
-	err := readShapes(cmd, fl.workload, &c.Load, func(flag string) bool {
-		return flag == "saturate" && fl.saturate || (flag == "rate" || flag == "partitions") && given(flag)
+	err := fl.settings.readWorkload(cmd, fl.workload, &c.Load, func(flag string) bool {
+		return flag == "saturate" && saturates || (flag == "rate" || flag == "partitions") && given(flag)
 	})
-	if own := (loadgen.Config{}); err == nil && fl.saturate && fl.workload != "" &&
+	if own := (loadgen.Config{}); err == nil && saturates && fl.workload != "" &&
 		loadgen.ApplyWorkloadFile(fl.workload, &own, nil) == nil && own.Profile.Curve != nil {
 		printWorkloadNotes(cmd, fl.workload, []string{"the rate curve is ignored, because --saturate sets the pace"})
 	}

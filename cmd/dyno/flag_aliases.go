@@ -12,7 +12,7 @@ import (
 // flagAliases gives flags further names. The aliases are separated by spaces, and the commands by commas.
 var flagAliases = []struct{ flag, aliases, commands string }{
 	// One name works in all commands.
-	{"rf", "replication-factor", "load,compare,maxrate,topic create"},
+	{"rf", "replication-factor", "topic create"},
 	{"replication-factor", "rf", "restore"},
 	{"window", "duration", "bench,compare,gate,bisect"},
 	{"results", "out", "bench,compare,maxrate,experiment,bisect,history,trials"},
@@ -22,39 +22,41 @@ var flagAliases = []struct{ flag, aliases, commands string }{
 	{"config", "topic-config", "topic create,restore"},
 	{"nodes", "node-ids", "cluster move"},
 	{"out", "counters-out", "gate"},
-
-	// These aliases are the flags of Kafka's tools and the settings of its clients.
-	{"brokers", "bootstrap-server bootstrap.servers broker-list", "load,learn"},
-	{"command-config", "producer.config consumer.config", "load,learn"},
-	{"records", "num-records", "load"},
-	{"size", "record-size", "load"},
-	{"rate", "throughput", "load"},
-	{"values-from", "payload-file", "load"},
-	{"acks", "request.required.acks", "load"},
-	{"linger", "linger.ms", "load"},
-	{"batch-bytes", "batch.size", "load"},
-	{"compression", "compression.type compression.codec", "load"},
-	{"isolation", "isolation.level", "load"},
-	{"fetch-max-wait-ms", "fetch.wait.max.ms", "load"},
 }
 
-// acceptAliases makes cmd and its subcommands accept flagAliases, and names the aliases in the help of their flags. An
-// alias is only another spelling, so giving both names is the same as repeating the flag. Looking up an alias finds its
-// flag too. A dot in a name means the same as a hyphen.
+// aliasesKey is the annotation of a flag that lists its aliases.
+const aliasesKey = "aliases"
+
+// addAliases gives a flag further names, and shows them in its help.
+func addAliases(f *pflag.Flag, aliases ...string) {
+	if len(aliases) > 0 {
+		f.Usage += " [or --" + strings.Join(aliases, ", --") + "]"
+		f.Annotations = map[string][]string{aliasesKey: aliases}
+	}
+}
+
+// acceptAliases makes cmd and its subcommands accept flagAliases and the names from addAliases. An alias is only
+// another spelling, so giving both names is the same as repeating the flag. Looking up an alias finds its flag too. A
+// dot in a name means the same as a hyphen.
 func acceptAliases(cmd *cobra.Command) {
+	for _, a := range flagAliases {
+		if slices.Contains(strings.Split(a.commands, ","), strings.TrimPrefix(cmd.CommandPath(), "dyno ")) {
+			addAliases(cmd.Flag(a.flag), strings.Fields(a.aliases)...)
+		}
+	}
 	hyphens := func(name string) string { return strings.ReplaceAll(name, ".", "-") }
 	flagOf := map[string]string{}
-	for _, a := range flagAliases {
-		if !slices.Contains(strings.Split(a.commands, ","), strings.TrimPrefix(cmd.CommandPath(), "dyno ")) {
-			continue
-		}
-		cmd.Flag(a.flag).Usage += " [or --" + strings.ReplaceAll(a.aliases, " ", ", --") + "]"
-		for alias := range strings.FieldsSeq(a.aliases) {
-			if cmd.Flag(hyphens(alias)) != nil {
+	collect := func(f *pflag.Flag) {
+		for _, alias := range f.Annotations[aliasesKey] {
+			if other := cmd.Flag(hyphens(alias)); other != nil {
 				panic("BUG: an alias hides the flag --" + alias + " of " + cmd.CommandPath())
 			}
-			flagOf[hyphens(alias)] = a.flag
+			flagOf[hyphens(alias)] = f.Name
 		}
+	}
+	cmd.Flags().VisitAll(collect)
+	for c := cmd; c != nil; c = c.Parent() {
+		c.PersistentFlags().VisitAll(collect)
 	}
 	cmd.Flags().SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
 		return pflag.NormalizedName(cmp.Or(flagOf[hyphens(name)], hyphens(name)))

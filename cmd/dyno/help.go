@@ -88,15 +88,25 @@ func flagSections(cmd *cobra.Command) []*pflag.FlagSet {
 	collect := func(g helpGroup) *pflag.FlagSet {
 		set := pflag.NewFlagSet(g.title, pflag.ContinueOnError)
 		set.SortFlags = false
-		for pattern := range strings.FieldsSeq(g.names) {
-			add := func(f *pflag.Flag) {
-				if matches, _ := path.Match(pattern, f.Name); matches && !listed[f.Name] {
+		add := func(matches func(*pflag.Flag) bool) {
+			visit := func(f *pflag.Flag) {
+				if matches(f) && !listed[f.Name] {
 					listed[f.Name] = true
-					set.AddFlag(f)
+					set.AddFlag(forHelp(f))
 				}
 			}
-			cmd.LocalFlags().VisitAll(add)
-			cmd.InheritedFlags().VisitAll(add)
+			cmd.LocalFlags().VisitAll(visit)
+			cmd.InheritedFlags().VisitAll(visit)
+		}
+		add(func(f *pflag.Flag) bool {
+			s, isSetting := f.Value.(settingFlag)
+			return isSetting && s.Group == g.title
+		})
+		for pattern := range strings.FieldsSeq(g.names) {
+			add(func(f *pflag.Flag) bool {
+				matches, _ := path.Match(pattern, f.Name)
+				return matches
+			})
 		}
 		return set
 	}
@@ -105,6 +115,15 @@ func flagSections(cmd *cobra.Command) []*pflag.FlagSet {
 		sections = append(sections, collect(g))
 	}
 	return slices.Insert(sections, 0, collect(helpGroup{"Flags", "*"}))
+}
+
+// forHelp hides the default of a setting from pflag, because the setting's help states it.
+func forHelp(f *pflag.Flag) *pflag.Flag {
+	shown := *f
+	if _, isSetting := f.Value.(settingFlag); isSetting {
+		shown.DefValue = ""
+	}
+	return &shown
 }
 
 // keyList formats the keys of a configuration file for a help text.

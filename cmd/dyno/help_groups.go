@@ -1,7 +1,7 @@
 package main
 
 // helpGroup is a section of a help text. It lists the names of its commands or flags in order, separated by spaces. A *
-// in the name of a flag matches any text.
+// in the name of a flag matches any text. The settings of a load name their sections themselves.
 type helpGroup struct{ title, names string }
 
 var commandGroups = []helpGroup{
@@ -25,18 +25,9 @@ var labOutput = helpGroup{"Output", "out results root record data json all plain
 // flagGroups divides the flags of the commands that have many.
 var flagGroups = map[string][]helpGroup{
 	"dyno load": {
-		{"Cluster and topics", "brokers topic topics create delete partitions rf topic-config connect-timeout"},
-		{"Pace and length", "workload rate rate-curve arrivals closed-loop saturate duration records warmup until-* " +
-			"steady-for"},
-		{"Verdict and output", "verify* slo* out json metrics"},
-		{"Records", "size keys compressibility header-bytes *-weights *-from tombstones seed"},
-		{"Producers", "producers acks compression linger batch-bytes sticky-bytes client-id"},
-		{"Retries and requests in flight", "retry-* inflight max-in-*"},
-		{"Transactions", "transactions commit-every abort-share isolation"},
-		{"Consumers", "consumers groups group-* processing-time rebalance-every backlog* fetch-* max-partition-* " +
-			"client-rack read"},
-		{"Faults", "at undo at-timeout"},
-		{"Pipelines", "read-*"},
+		{"Cluster and topics", ""}, {"Pace and length", "workload"}, {"Verdict and output", "slo* out json metrics"},
+		{"Records", ""}, {"Producers", ""}, {"Retries and requests in flight", ""}, {"Transactions", ""},
+		{"Consumers", "read"}, {"Faults", "at undo at-*"}, {"Pipelines", "read-*"},
 	},
 	"dyno compare": {
 		{"Two commits", "base head project micro config disk attribute mutant allow-same-build"},

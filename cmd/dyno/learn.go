@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"dyno/cmd/internal/exitcode"
+	"dyno/internal/setting"
 	"dyno/loadgen"
 
 	"github.com/dustin/go-humanize"
@@ -31,6 +32,7 @@ const learnExamples = `  dyno learn --brokers prod:9092 --topic orders
 // learnFlags holds the flags that do not map directly to a field of loadgen.Config or loadgen.LearnOptions.
 type learnFlags struct {
 	maxBytes, readRate string
+	settings           settingFlags
 	cluster            clusterFlags
 }
 
@@ -62,14 +64,16 @@ func newLearnCommand() *cobra.Command {
 	}
 	f := cmd.Flags()
 	f.SortFlags = false
-	f.StringSliceVar(&cfg.Brokers, "brokers", nil, "bootstrap brokers, host:port,…")
-	f.StringVar(&cfg.Topic, "topic", "", "topic to learn from, or several topics separated by commas")
+	table := loadgen.Settings(&cfg).Select("brokers", "topic", "connect-timeout")
+	table.Adapt("topic", "topic to learn from, or several topics separated by commas", "")
+	table.Adapt("connect-timeout", "timeout for connecting (default 10s)", "")
+	fl.settings = addSettings(f, append(table, &setting.Setting{Name: "last", Default: time.Hour.String(),
+		Help: "period to learn; it ends with the newest record", Value: setting.Duration(&opts.Last),
+		NoZero: setting.Flag}))
 	f.StringVar(&opts.Out, "out", "traffic.yaml", "workload file to write")
-	f.DurationVar(&opts.Last, "last", time.Hour, "period to learn; it ends with the newest record")
 	f.StringVar(&fl.maxBytes, "max-bytes", "256MiB", "limit on the bytes received from the cluster")
 	f.StringVar(&fl.readRate, "read-rate", "20MB/s", "limit on the bytes received per second")
 	fl.cluster.add(cmd)
-	f.DurationVar(&cfg.ConnectTimeout, "connect-timeout", 0, "timeout for connecting (default 10s)")
 	return cmd
 }
 
@@ -77,7 +81,7 @@ func (fl *learnFlags) apply(cmd *cobra.Command, cfg *loadgen.Config, opts *loadg
 	var errs [2]error
 	opts.MaxBytes, errs[0] = loadgen.ParseBytes("max-bytes", fl.maxBytes)
 	opts.ReadRate, errs[1] = loadgen.ParseBytes("read-rate", strings.TrimSuffix(fl.readRate, "/s"))
-	switch err := cmp.Or(errs[0], errs[1], noZeros(cmd, "last")); {
+	switch err := cmp.Or(errs[0], errs[1], fl.settings.apply(cmd)); {
 	case err != nil:
 		return err
 	case opts.MaxBytes == 0 || opts.ReadRate == 0:

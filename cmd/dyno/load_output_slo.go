@@ -20,7 +20,6 @@ import (
 type loadResultFlags struct {
 	out  string
 	json bool
-	slo  []string
 
 	stopAfter time.Duration
 	metrics   string
@@ -30,14 +29,6 @@ func (fl *loadResultFlags) add(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringVar(&fl.out, "out", "",
 		"directory for report.html, summary.md, junit.xml, bench.txt, the histograms and the time series")
-	f.StringArrayVar(&fl.slo, "slo", nil, `exit with code 4 if a limit is missed; separate with commas, quote < and >:
-  p99<10ms      response time: p50, p90, p95, p99, p99.9, max and others
-  e2e-p99<50ms  end-to-end latency, with the same quantiles
-  rate>0.99     lowest share of the requested rate
-  errors=0      failed and unknown records, or a share such as 0.1%
-  lost=0        with --verify; also duplicated and reordered
-  lag=1000      highest consumer lag, in records
-  recovery=10s  with --at: time until the load is normal again; also outage`)
 	f.DurationVar(&fl.stopAfter, "slo-stop-after", 0,
 		"end the load early, and keep its result, once a limit of --slo has been missed in every second for this long")
 	f.StringVar(&fl.metrics, "metrics", "",
@@ -55,13 +46,10 @@ func (fl *loadResultFlags) removeStaleOutput() error {
 
 // limits parses --slo, and rejects a limit that the load cannot measure.
 func (fl *loadResultFlags) limits(cmd *cobra.Command, cfg *loadgen.Config) (limits []bench.LoadLimit, _ error) {
-	if len(fl.slo) > 0 && cmd.Flags().Lookup("read").Value.String() == "true" {
+	if cmd.Flags().Changed("slo") && cmd.Flags().Lookup("read").Value.String() == "true" {
 		return nil, usageError("--read sends nothing: omit --slo, or follow live traffic with --producers 0")
 	}
-	texts := fl.slo
-	if len(texts) == 0 {
-		texts = cfg.Limits
-	}
+	texts := cfg.Limits
 	if cmd.Flags().Changed("slo-stop-after") && (len(texts) == 0 || fl.stopAfter < time.Second) {
 		return nil, usageError("--slo-stop-after %v: want at least 1s, and a limit such as --slo p99=50ms",
 			fl.stopAfter)

@@ -12,21 +12,12 @@ const pipelineExamples = `
   dyno load --brokers a:9092 --topic t --rate 5000 --read-brokers b:9092 --read-topic a.t --slo e2e-p99=2s
   dyno load --brokers a:9092 --topic in --rate 5000 --read-topic out --read-transformed --slo duplicated=0`
 
-// pipelineFlags holds the flags of `dyno load` that read the records from another topic.
+// pipelineFlags holds the login to the cluster from which `dyno load` reads the output of a pipeline.
 type pipelineFlags struct{ cluster clusterFlags }
 
-func (fl *pipelineFlags) add(cmd *cobra.Command, p *loadgen.Pipeline) {
-	f := cmd.Flags()
-	f.StringVar(&p.Topic, "read-topic", "",
-		"read and verify the records in this topic, to which a pipeline copies them")
-	f.StringSliceVar(&p.Brokers, "read-brokers", nil,
-		"with --read-topic: bootstrap brokers, if it is on another cluster")
-	f.StringVar(&fl.cluster.config, "read-command-config", "",
+func (fl *pipelineFlags) add(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&fl.cluster.config, "read-command-config", "",
 		"with --read-topic: client.properties file with the brokers, TLS and SASL of that other cluster")
-	f.BoolVar(&p.Transforms, "read-transformed", false,
-		"with --read-topic: the pipeline may change a record, if it keeps the value or the headers")
-	f.DurationVar(&p.Timeout, "read-timeout", 0,
-		"with --read-topic: how long to wait for missing records after the last arrival (default 30s)")
 }
 
 func (fl *pipelineFlags) apply(p *loadgen.Pipeline) error {

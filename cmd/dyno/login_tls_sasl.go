@@ -33,6 +33,7 @@ func (fl *clusterFlags) add(cmd *cobra.Command) { fl.register(cmd.Flags()) }
 func (fl *clusterFlags) register(f *pflag.FlagSet) {
 	f.StringVar(&fl.config, "command-config", "",
 		"client.properties file as for Kafka's tools, with brokers, TLS and SASL; flags override it")
+	addAliases(f.Lookup("command-config"), "producer.config", "consumer.config")
 	f.BoolVar(&fl.tls.Enable, "tls", false,
 		"use TLS and trust the system's CAs; the other --tls-* flags also enable TLS")
 	f.StringVar(&fl.tls.CA, "tls-ca", "",
@@ -107,14 +108,9 @@ func (fl *clusterFlags) apply(brokers *[]string, t *loadgen.TLSConfig, s *loadge
 	return nil
 }
 
-// settingFlags maps a client's settings to the flags that replace them, unless a flag has the setting's name.
-var settingFlags = map[string]string{
-	"linger.ms": "linger", "queue.buffering.max.ms": "linger", "compression.type": "compression",
-	"compression.codec": "compression", "batch.size": "batch-bytes", "request.required.acks": "acks",
-	"enable.idempotence": "acks", "isolation.level": "isolation", "group.id": "group-prefix",
-	"transactional.id": "transactions", "fetch.wait.max.ms": "fetch-max-wait-ms",
-	"max.in.flight.requests.per.connection": "inflight", "max.in.flight": "inflight",
-}
+// relatedFlags maps a client's settings to the flags that replace them, unless the setting is a name of its flag.
+var relatedFlags = map[string]string{"enable.idempotence": "acks", "group.id": "group-prefix",
+	"transactional.id": "transactions"}
 
 // noteUnused names the settings in --command-config that a load does not apply, each with the flag to use instead.
 func (fl *clusterFlags) noteUnused(cmd *cobra.Command) {
@@ -123,7 +119,7 @@ func (fl *clusterFlags) noteUnused(cmd *cobra.Command) {
 	}
 	names := loadgen.UnusedClientProperties(fl.config)
 	for i, name := range names {
-		if f := cmd.Flag(cmp.Or(settingFlags[name], strings.ReplaceAll(name, ".", "-"))); f != nil {
+		if f := cmd.Flag(cmp.Or(relatedFlags[name], name)); f != nil {
 			names[i] += " (use --" + f.Name + ")"
 		}
 	}

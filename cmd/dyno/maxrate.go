@@ -8,6 +8,7 @@ import (
 
 	"dyno/bench"
 	"dyno/cmd/internal/exitcode"
+	"dyno/internal/setting"
 	"dyno/loadgen"
 
 	"github.com/spf13/cobra"
@@ -28,6 +29,8 @@ type maxrateFlags struct {
 	slo        []string
 	bad, width string
 	workload   string
+	settings   settingFlags
+	load       loadgen.Config // holds the settings
 	cluster    clusterFlags
 	agents     agentFlags
 }
@@ -110,38 +113,67 @@ func addMaxrateFlags(cmd *cobra.Command, cfg *bench.MaxrateConfig, fl *maxrateFl
 		"latency limits, such as p99=10ms,e2e-p99=50ms, for p50, p90, p95, p99, p99.9, max and others; repeatable")
 	f.StringVar(&fl.bad, "bad", "5%", "share of the trials at one rate that are allowed to miss the SLO")
 	f.StringVar(&fl.width, "width", "3%", "width of the interval, as a share of its upper end")
-	f.StringSliceVar(&cfg.Brokers, "brokers", nil,
-		"bootstrap brokers of a running cluster, host:port,… (default: fresh brokers for each trial)")
 	f.IntVar(&cfg.Nodes, "nodes", 3, "without --brokers: number of fresh brokers")
-	f.StringVar(&cfg.Topic, "topic", "dyno-maxrate", "with --brokers: topic to write to")
-	f.BoolVar(&cfg.Create, "create", false, "create the topic if it is missing, with a bounded retention")
-	f.BoolVar(&cfg.Delete, "delete", false,
-		"with --create: delete the topics that the search created, unless they hold evidence of a violation")
-	f.IntVar(&cfg.Partitions, "partitions", 8, "number of partitions of a new topic")
-	f.IntVar(&cfg.RF, "rf", 0, "replication factor of a new topic (default 3; at most --nodes for fresh brokers)")
 	f.StringVar(&fl.workload, "workload", "", "YAML file with the workload of the trials; see: dyno help workload")
-	f.StringVar(&cfg.Acks, "acks", "all", "required acknowledgements: all (idempotent) or 1")
-	f.Var(&unitFlag{"1024", "int"}, "size", "`size` of a record value, such as 100 or 1KB")
-	f.IntVar(&cfg.Producers, "producers", 0, "number of producers (default 2)")
+	fl.settings = addSettings(f, maxrateSettings(&fl.load))
 	f.Var(&unitFlag{"0", "float64"}, "start",
 		"first `rate`, such as 10k, 5MB/s, or 3x the workload's rate (default 10k, within --lowest and --highest)")
 	f.Var(&unitFlag{"10", "float64"}, "lowest", "lowest `rate` to try")
 	f.Var(&unitFlag{"1e+08", "float64"}, "highest", "highest `rate` to try")
 	f.DurationVar(&cfg.Trial, "trial", 0, "measurement window of a short trial (default 3s)")
 	f.DurationVar(&cfg.Confirm, "confirm", 0, "length of the confirming trial (default five times --trial)")
-	f.DurationVar(&cfg.Warmup, "warmup", 0, "warm-up before each window (default 500ms)")
 	f.IntVar(&cfg.Search.TrialsMax, "trials-max", 300, "give up after this many trials")
-	f.Uint64Var(&cfg.Search.Seed, "seed", 1, "seed for the order of nearby rates and for the payloads")
 	fl.cluster.add(cmd)
 	f.BoolVar(&cfg.JSON, "json", false, "print one JSON object (dyno.maxrate/1) on standard output")
 	cfg.Dyno = make([]string, 1)
 	f.StringVar(&cfg.Dyno[0], "dyno", "", "dyno binary that runs the fresh brokers (default the running binary)")
 }
 
+// maxrateSettings returns the settings of a load that a search takes as flags.
+func maxrateSettings(load *loadgen.Config) setting.Table {
+	t := loadgen.Settings(load).Select("brokers", "topic", "create", "delete", "partitions", "rf", "acks", "size",
+		"producers", "warmup", "seed")
+	t.Adapt("brokers", "bootstrap brokers of a running cluster, host:port,… (default: fresh brokers for each trial)", "")
+	t.Adapt("topic", "with --brokers: topic to write to", "dyno-maxrate")
+	t.Adapt("create", "create the topic if it is missing, with a bounded retention", "")
+	t.Adapt("delete", "with --create: delete the topics that the search created, unless they hold evidence of a "+
+		"violation", "")
+	t.Adapt("partitions", "number of partitions of a new topic", "8")
+	t.Adapt("rf", "replication factor of a new topic (default 3; at most --nodes for fresh brokers)", "")
+	t.Adapt("acks", "required acknowledgements: all (idempotent) or 1", "all")
+	t.Adapt("size", "`size` of a record value, such as 100 or 1KB", "1024")
+	t.Find("size").Value.Type = "int"
+	t.Adapt("producers", "number of producers (default 2)", "")
+	t.Adapt("warmup", "warm-up before each window (default 500ms)", "")
+	t.Adapt("seed", "seed for the order of nearby rates and for the payloads", "1")
+	return t
+}
+
+// applySettings copies the settings of the load into cfg.
+func (fl *maxrateFlags) applySettings(cmd *cobra.Command, cfg *bench.MaxrateConfig) error {
+	if err := fl.settings.apply(cmd); err != nil {
+		return err
+	}
+	load := &fl.load
+	cfg.Brokers, cfg.Topic = load.Brokers, load.Topic
+	cfg.Create, cfg.Delete = load.Create, load.Delete
+	cfg.Partitions, cfg.RF = load.Partitions, load.RF
+	cfg.Acks, cfg.Producers = load.Acks.String(), load.Producers
+	cfg.Warmup, cfg.Search.Seed = load.Warmup, load.Seed
+	if cfg.RecordBytes = load.Workload.Size.Fixed; cfg.RecordBytes == 0 {
+		return usageError("--size %q: want one size, such as 100 or 1KB; a --workload can have a mix",
+			flagValue(cmd, "size"))
+	}
+	return nil
+}
+
 // apply parses the flags into cfg.
 func (fl *maxrateFlags) apply(cmd *cobra.Command, cfg *bench.MaxrateConfig) (err error) {
 	if err := noZeros(cmd, "nodes", "partitions", "rf", "size", "producers", "trial", "confirm", "trials-max",
 		"seed"); err != nil {
+		return err
+	}
+	if err := fl.applySettings(cmd, cfg); err != nil {
 		return err
 	}
 	if err := fl.cluster.apply(&cfg.Brokers, &cfg.TLS, &cfg.SASL); err != nil {
@@ -180,13 +212,8 @@ func (fl *maxrateFlags) apply(cmd *cobra.Command, cfg *bench.MaxrateConfig) (err
 	return fl.applyLoad(cmd, cfg)
 }
 
-// applyLoad applies the size, the workload and the rates. Each of them depends on the one before it.
-func (fl *maxrateFlags) applyLoad(cmd *cobra.Command, cfg *bench.MaxrateConfig) error {
-	text := cmd.Flag("size").Value.String()
-	size, err := loadgen.ParseSize(text)
-	if cfg.RecordBytes = size.Fixed; err != nil || size.Fixed == 0 {
-		return usageError("--size %q: want one size, such as 100 or 1KB; a --workload can have a mix", text)
-	}
+// applyLoad applies the workload, and then the rates, which depend on it.
+func (fl *maxrateFlags) applyLoad(cmd *cobra.Command, cfg *bench.MaxrateConfig) (err error) {
 	if cmd.Flags().Changed("workload") {
 		notes, err := cfg.ReadWorkload(fl.workload, cmd.Flags().Changed)
 		if printWorkloadNotes(cmd, fl.workload, notes); err != nil {

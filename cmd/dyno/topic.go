@@ -30,6 +30,7 @@ func (k *kafkaTool) parent(cmd *cobra.Command, subcommands ...*cobra.Command) *c
 	cmd.Args, cmd.RunE = cobra.NoArgs, func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
 	f := cmd.PersistentFlags()
 	f.StringSliceVar(&k.brokers, "brokers", nil, "bootstrap brokers, host:port,… (default "+localBroker+")")
+	addAliases(f.Lookup("brokers"), loadgen.Settings(new(loadgen.Config)).Find("brokers").Aliases...)
 	f.BoolVar(&k.JSON, "json", false, "print JSON")
 	f.DurationVar(&k.Timeout, "timeout", 15*time.Second, "time limit for connecting, and for each request")
 	k.login.register(f)

@@ -16,18 +16,18 @@ import (
 // its key is absent or has no value. Decode returns ErrContent for an invalid value or an unknown key.
 func (d *Document) Decode(dst any) error {
 	v := reflect.ValueOf(dst).Elem()
-	return d.fields(d.entries, v, v.Type(), "")
+	return d.fields(d.entries, v, keysOf(v.Type(), ""), "")
 }
 
-// fields decodes entries into the struct dst. The argument root is the type of the top-level struct, and path is the
+// fields decodes entries into the struct dst. The keys are those of the top-level struct, and path is the
 // dotted key prefix that leads from the top level to dst.
-func (d *Document) fields(entries []entry, dst reflect.Value, root reflect.Type, path string) error {
+func (d *Document) fields(entries []entry, dst reflect.Value, keys []Key, path string) error {
 	for _, e := range entries {
 		field := fieldOf(dst, e.name)
 		if !field.IsValid() {
-			return d.fail(e.key, "unknown key %q: %s", e.name, suggestKey(root, path, e.name))
+			return d.fail(e.key, "unknown key %q: %s", e.name, suggestKey(keys, path, e.name))
 		}
-		if err := d.set(field, e, root, path+e.name); err != nil {
+		if err := d.set(field, e, keys, path+e.name); err != nil {
 			return err
 		}
 	}
@@ -37,7 +37,7 @@ func (d *Document) fields(entries []entry, dst reflect.Value, root reflect.Type,
 var durationType = reflect.TypeFor[time.Duration]()
 
 // set decodes the value of the entry e into the field dst.
-func (d *Document) set(dst reflect.Value, e entry, root reflect.Type, path string) error {
+func (d *Document) set(dst reflect.Value, e entry, keys []Key, path string) error {
 	if e.value.Type() == ast.NullType {
 		return nil
 	}
@@ -52,16 +52,15 @@ func (d *Document) set(dst reflect.Value, e entry, root reflect.Type, path strin
 		dst.SetString(text)
 		return err
 	case dst.Kind() == reflect.Struct:
-		if _, ok := e.value.(ast.MapNode); !ok {
-			return d.fail(e.value, "%s: want nested keys: %s", e.name, strings.Join(childKeys(root, path+"."), ", "))
-		}
-		entries, err := d.entriesOf(e.value, 0)
+		entries, err := d.section(e, keys, path)
 		if err != nil {
 			return err
 		}
-		return d.fields(entries, dst, root, path+".")
+		return d.fields(entries, dst, keys, path+".")
 	case dst.Kind() == reflect.Map:
-		return d.decodeStringMap(dst, e)
+		pairs, err := d.stringMap(e)
+		dst.Set(reflect.ValueOf(pairs))
+		return err
 	case dst.Kind() == reflect.Slice:
 		list, ok := e.value.(*ast.SequenceNode)
 		if !ok {
@@ -69,22 +68,40 @@ func (d *Document) set(dst reflect.Value, e entry, root reflect.Type, path strin
 		}
 		dst.Set(reflect.MakeSlice(dst.Type(), len(list.Values), len(list.Values)))
 		for i, v := range list.Values {
-			if err := d.set(dst.Index(i), entry{e.name, v, d.resolve(v)}, root, path); err != nil {
+			if err := d.set(dst.Index(i), entry{e.name, v, d.resolve(v)}, keys, path); err != nil {
 				return err
 			}
 		}
 		return nil
 	}
-	text, ok := textOf(e.value)
-	if _, alias := e.value.(*ast.AliasNode); alias {
-		return d.fail(e.value, "%s: put quotes around text that begins with *", e.name)
-	} else if !ok {
-		return d.fail(e.value, "%s: want %s, not a list or nested keys", e.name, describeType(dst.Type()))
+	text, err := d.oneValue(e, describeType(dst.Type()))
+	if err != nil {
+		return err
 	}
 	if err := scalar(dst, text); err != nil {
 		return d.fail(e.value, "%s: %w", e.name, err)
 	}
 	return nil
+}
+
+// section returns the nested entries of the entry at a path.
+func (d *Document) section(e entry, keys []Key, path string) ([]entry, error) {
+	if _, ok := e.value.(ast.MapNode); !ok {
+		return nil, d.fail(e.value, "%s: want nested keys: %s", e.name, strings.Join(childKeys(keys, path+"."), ", "))
+	}
+	return d.entriesOf(e.value, 0)
+}
+
+// oneValue returns the text of an entry. The last argument describes a valid value.
+func (d *Document) oneValue(e entry, want string) (string, error) {
+	if _, alias := e.value.(*ast.AliasNode); alias {
+		return "", d.fail(e.value, "%s: put quotes around text that begins with *", e.name)
+	}
+	text, ok := textOf(e.value)
+	if !ok {
+		return "", d.fail(e.value, "%s: want %s, not a list or nested keys", e.name, want)
+	}
+	return text, nil
 }
 
 // Inline is a value in the form in which a flag would take it. The file may also give a list, nested keys, or a list
@@ -122,12 +139,12 @@ func (d *Document) inline(e entry, depth int) (string, error) {
 	return strings.Join(texts, separator), nil
 }
 
-// decodeStringMap decodes a map of strings. It normalises numbers and booleans because the values are Kafka configs,
+// stringMap decodes a map of strings. It normalises numbers and booleans because the values are Kafka configs,
 // and Kafka accepts true and 604800000 but not True and 604_800_000.
-func (d *Document) decodeStringMap(dst reflect.Value, e entry) error {
+func (d *Document) stringMap(e entry) (map[string]string, error) {
 	entries, err := d.entriesOf(e.value, 0)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	out := map[string]string{}
 	for _, e := range entries {
@@ -141,12 +158,11 @@ func (d *Document) decodeStringMap(dst reflect.Value, e entry) error {
 			text = strings.ToLower(text)
 		}
 		if !ok {
-			return d.fail(e.value, "%s: want one value, not a list or nested keys", e.name)
+			return nil, d.fail(e.value, "%s: want one value, not a list or nested keys", e.name)
 		}
 		out[e.name] = text
 	}
-	dst.Set(reflect.ValueOf(out))
-	return nil
+	return out, nil
 }
 
 // booleans maps the boolean spellings of YAML 1.1 and 1.2 to their values.

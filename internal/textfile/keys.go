@@ -85,9 +85,9 @@ func describeType(t reflect.Type) string {
 }
 
 // childKeys returns the keys directly under path, which is empty or ends in a dot.
-func childKeys(root reflect.Type, path string) []string {
+func childKeys(keys []Key, path string) []string {
 	var out []string
-	for _, k := range keysOf(root, "") {
+	for _, k := range keys {
 		if name, below := strings.CutPrefix(k.Name, path); below && !strings.Contains(name, ".") {
 			out = append(out, name)
 		}
@@ -97,12 +97,12 @@ func childKeys(root reflect.Type, path string) []string {
 
 // suggestKey returns a hint for an unknown key. It prefers to suggest a similar key at the same nesting level. Next it
 // looks for a key of the same name at another level. If it finds neither, it lists all keys at this level.
-func suggestKey(root reflect.Type, path, wrong string) string {
-	here := childKeys(root, path)
+func suggestKey(keys []Key, path, wrong string) string {
+	here := childKeys(keys, path)
 	if best := Nearest(wrong, here); best != "" {
 		return fmt.Sprintf("did you mean %s?", best)
 	}
-	for _, k := range keysOf(root, "") {
+	for _, k := range keys {
 		at := strings.LastIndexByte(k.Name, '.')
 		if at >= 0 && (normalize(k.Name[at:]) == normalize(wrong) || normalize(k.Name) == normalize(wrong)) {
 			return fmt.Sprintf("%s belongs under %s:", k.Name[at+1:], k.Name[:at])
