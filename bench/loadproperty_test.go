@@ -287,7 +287,13 @@ func (o *observed) checkFault(t *testing.T) {
 		if f.Recovery != nil {
 			t.Errorf("a lasting fault has the recovery %v", *f.Recovery)
 		}
+		if o.meetsAnyOutage() {
+			t.Errorf("a lasting fault meets a limit on its outage: %+v", f)
+		}
 		return
+	}
+	if !o.meetsAnyOutage() && o.Detail.Window > faultAt+o.length+time.Second {
+		t.Errorf("an outage that has ended meets no limit: %+v", f)
 	}
 	if o.pace != "poisson" && (*f.Outage-o.length).Abs() > max(o.length/20, 50*time.Millisecond) {
 		t.Errorf("the outage is %v", *f.Outage)
@@ -296,6 +302,12 @@ func (o *observed) checkFault(t *testing.T) {
 		(f.Recovery == nil || *f.Recovery < o.length-simLimit || *f.Recovery > o.length+3*time.Second) {
 		t.Errorf("the recovery is %v", f.Recovery)
 	}
+}
+
+// meetsAnyOutage reports whether the load meets a limit on its outage that is far longer than the load.
+func (o *observed) meetsAnyOutage() bool {
+	limit := bench.LoadLimit{Figure: "outage", Limit: float64(time.Hour)}
+	return bench.JudgeLoad(o.Result, []bench.LoadLimit{limit}, nil).Limits[0].Met
 }
 
 // exitCodes returns the exit codes that the ledger allows, each between spaces.

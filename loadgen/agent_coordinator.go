@@ -93,7 +93,7 @@ func (c *crew) brief(ctx context.Context, s *session) (err error) {
 		l.target = s.target
 		return nil
 	}
-	plan := planStep{Config: *s.cfg, Partitions: s.layout.Counts(), Watched: s.cfg.watches}
+	plan := planStep{Config: *s.cfg, Seeds: s.seeds, Partitions: s.layout.Counts(), Watched: s.cfg.watches}
 	plan.Config.Faults, plan.Config.Undo = make([]Fault, len(s.cfg.Faults)), nil // only this process knows the commands
 	plan.Config.Agents, plan.Config.TLS, plan.Config.SASL = nil, TLSConfig{}, SASLConfig{}
 	if plan.Login, err = login.Pack(s.cfg.TLS, s.cfg.SASL); err != nil {

@@ -101,7 +101,8 @@ type planStep struct {
 	Login, PipelineLogin []byte
 
 	Part       part
-	Partitions []int // of each topic
+	Seeds      []string // see target.addSeeds
+	Partitions []int    // of each topic
 	WallOffset time.Duration
 	Watched    bool
 }
@@ -133,9 +134,10 @@ func (p planStep) apply(ctx context.Context, l *load) (_ any, err error) {
 		l.witness.Events = timeline.NewLog(l.clk.now)
 	}
 	// The options outlive this step, because a client may renew a token at any time.
-	if l.shared, err = clientOpts(context.WithoutCancel(ctx), cfg, l.witness); err != nil {
+	if err := l.prepareClients(context.WithoutCancel(ctx)); err != nil {
 		return nil, err
 	}
+	l.addSeeds(p.Seeds)
 	if err := client.DialAny(ctx, cfg.Brokers, cfg.ConnectTimeout); err != nil {
 		return nil, err
 	}

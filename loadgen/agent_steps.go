@@ -13,8 +13,8 @@ import (
 // step is a request from a session to a load. In one process, the session calls the step's method directly. With
 // agents, the step and its reply travel over a connection, which is why their fields are exported.
 //
-// A session uses the steps in the order of this file. From windowStep on, it also uses sampleStep, steerStep and
-// countersStep concurrently with the other steps.
+// A session uses the steps in the order of this file. From windowStep on, it also uses sampleStep, steerStep,
+// faultsStep and countersStep concurrently with the other steps.
 type step interface {
 	apply(ctx context.Context, l *load) (reply any, err error)
 }
@@ -24,7 +24,7 @@ func init() {
 		samplesStep{}, planStep{}, pingStep{}, finishStep{}, checkStep{},
 		prepareStep{}, consumeStep{}, windowStep{}, sendStep{}, sampleStep{},
 		steerStep{}, countersStep{}, drainStep{}, positionsStep{}, exportStep{}, importStep{}, verifyStep{},
-		coverageStep{}, []offsetSet{}, pipeStep{}, closeStep{}, renewStep{}, pipeEnd{},
+		coverageStep{}, []offsetSet{}, pipeStep{}, closeStep{}, renewStep{}, faultsStep{}, pipeEnd{},
 		pong{}, &sample{}, counters{}, &outcome{}, findings{},
 	} {
 		gob.Register(v)

@@ -23,6 +23,14 @@ type ClientSettings struct {
 	// The pause before a retry doubles from RetryBackoff (default 100 ms) to RetryBackoffMax (default 1 s).
 	RetryBackoff    time.Duration `json:"retry_backoff_ns,omitempty"`
 	RetryBackoffMax time.Duration `json:"retry_backoff_max_ns,omitempty"`
+	// RequestTimeout is how long a client waits for a response; default 10 s.
+	RequestTimeout time.Duration `json:"request_timeout_ns,omitempty"`
+	// DeliveryTimeout, if set, replaces Config.DeliveryTimeout, and also fails the records that are in flight.
+	DeliveryTimeout time.Duration `json:"delivery_timeout_ns,omitempty"`
+	// Tries, if set, is how often a producer sends a batch at most. It is one more than Kafka's retries.
+	Tries int `json:"tries,omitempty"`
+	// MetadataMaxAge is how often a client refreshes its metadata without a cause; default 5 min.
+	MetadataMaxAge time.Duration `json:"metadata_max_age_ns,omitempty"`
 	// ProcessingTime is how long a consumer works on each record before it takes the next.
 	ProcessingTime time.Duration `json:"processing_time_ns,omitempty"`
 	// StickyBytes, if set, replaces Config.Spread.
@@ -39,6 +47,12 @@ const (
 	// These are the defaults of retry.backoff.ms and retry.backoff.max.ms in Java clients.
 	javaBackoffMin, javaBackoffMax = 100 * time.Millisecond, time.Second
 	javaFetchWait                  = 500 * time.Millisecond // the default of fetch.max.wait.ms
+
+	requestTimeoutDefault, javaRequestTimeout = 10 * time.Second, 30 * time.Second
+	javaDeliveryTimeout                       = 2 * time.Minute
+	// These are the limits of franz-go.
+	requestTimeoutMin, requestTimeoutMax = 100 * time.Millisecond, 15 * time.Minute
+	metadataAgeMax                       = time.Hour
 
 	processingMax = 10 * time.Second
 
@@ -61,6 +75,14 @@ func (c *Config) validateClient() error {
 	switch {
 	case outside(s.FetchMaxWait) || outside(s.RetryBackoff) || outside(s.RetryBackoffMax):
 		return usage("fetch-max-wait-ms, retry-backoff-ms and retry-backoff-max-ms: want 10 to 60000")
+	case s.RequestTimeout != 0 && s.RequestTimeout < requestTimeoutMin:
+		return usage("request-timeout-ms %d: want at least %d", s.RequestTimeout.Milliseconds(),
+			requestTimeoutMin.Milliseconds())
+	case s.DeliveryTimeout != 0 && s.DeliveryTimeout < c.Linger+c.requestTimeout():
+		return usage("delivery-timeout-ms %d: want at least the linger plus request-timeout-ms, as Kafka does",
+			s.DeliveryTimeout.Milliseconds())
+	case s.Tries < 0 || s.MetadataMaxAge < 0:
+		return usage("retries and metadata-max-age-ms must not be negative")
 	case s.FetchMinBytes > cmp.Or(s.FetchMaxBytes, fetchMaxBytes):
 		return usage("fetch-min-bytes %d exceeds fetch-max-bytes", s.FetchMinBytes)
 	case len(s.Rack) > nameBytesMax:
@@ -92,6 +114,38 @@ func (s *ClientSettings) retryOpts() []kgo.Opt {
 	})}
 }
 
+// requestTimeout returns request.timeout.ms. Its default fits into the user's delivery timeout.
+func (c *Config) requestTimeout() time.Duration {
+	s := &c.Client
+	if s.RequestTimeout == 0 && s.DeliveryTimeout > 0 {
+		return min(max(s.DeliveryTimeout-c.Linger, requestTimeoutMin), requestTimeoutDefault)
+	}
+	return min(cmp.Or(s.RequestTimeout, requestTimeoutDefault), requestTimeoutMax)
+}
+
+// deliveryOpts applies the user's limits on the delivery of a record. As in Java, they also fail a record whose outcome
+// is not known. franz-go does not offer that within a transaction.
+func (c *Config) deliveryOpts() (opts []kgo.Opt) {
+	s := &c.Client
+	if s.Tries > 0 {
+		opts = append(opts, kgo.RecordRetries(s.Tries-1))
+	}
+	if (s.Tries > 0 || s.DeliveryTimeout > 0) && c.Acks == AcksAll && !c.Transactions {
+		opts = append(opts, kgo.AllowIdempotentProduceCancellation())
+	}
+	return opts
+}
+
+// metadataOpts applies metadata.max.age.ms. A client refreshes its metadata no more often than it retries.
+func (c *Config) metadataOpts() []kgo.Opt {
+	s := &c.Client
+	if s.MetadataMaxAge == 0 {
+		return nil
+	}
+	least := max(c.RetryEvery, cmp.Or(s.RetryBackoff, javaBackoffMin))
+	return []kgo.Opt{kgo.MetadataMaxAge(min(max(s.MetadataMaxAge, least), metadataAgeMax))}
+}
+
 // fetchOpts returns the fetch settings that differ from the defaults.
 func (s *ClientSettings) fetchOpts() (opts []kgo.Opt) {
 	if s.FetchMinBytes > 0 {
@@ -120,8 +174,10 @@ func (c *Config) unlikeJava() (list []string) {
 	produces := !c.ConsumeOnly
 	differs(produces && c.Linger == 0, "linger.ms=0 (5)")
 	differs(produces && (c.BatchBytes == 0 || c.BatchBytes > batchBytes), "batch.size=1000000 (16384)")
-	differs(true, "request.timeout.ms=10000 (30000)")
-	differs(produces, fmt.Sprintf("delivery.timeout.ms=%d (120000)", c.DeliveryTimeout.Milliseconds()))
+	differs(c.requestTimeout() != javaRequestTimeout,
+		fmt.Sprintf("request.timeout.ms=%d (30000)", c.requestTimeout().Milliseconds()))
+	differs(produces && c.DeliveryTimeout != javaDeliveryTimeout,
+		fmt.Sprintf("delivery.timeout.ms=%d (120000)", c.DeliveryTimeout.Milliseconds()))
 	differs(produces && c.RetryEvery > 0,
 		fmt.Sprintf("retry.backoff.ms=%d (100 to 1000)", c.RetryEvery.Milliseconds()))
 	differs(c.Consumers > 0 && c.Client.FetchMaxBytes == 0, "fetch.max.bytes=16MiB (50MiB)")

@@ -7,7 +7,9 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
+	"slices"
 
 	"dyno/loadgen/internal/client"
 	"dyno/loadgen/internal/login"
@@ -45,8 +47,8 @@ func ReadClientProperties(path string) (brokers []string, t TLSConfig, s SASLCon
 // UnusedClientProperties returns the names of the settings in a client.properties file that ReadClientProperties
 // ignores. It returns nil if the file cannot be read.
 func UnusedClientProperties(path string) []string {
-	names, _ := login.OtherProperties(path) // ReadClientProperties reports the error
-	return names
+	others, _ := login.OtherProperties(path) // ReadClientProperties reports the error
+	return slices.Sorted(maps.Keys(others))
 }
 
 // LoginOpts returns the client options for TLS and SASL. Cancelling ctx aborts a request to a token endpoint. The

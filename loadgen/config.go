@@ -334,7 +334,8 @@ func (c *Config) setDefaults() {
 	c.Inflight = cmp.Or(c.Inflight, 5)
 	c.Spread = cmp.Or(c.Client.StickyBytes, c.Spread)
 	c.fitsSpread, c.Spread = c.fitsSpread || c.Spread == 0, cmp.Or(c.Spread, StickyBytes)
-	c.DeliveryTimeout = cmp.Or(c.DeliveryTimeout, time.Minute)
+	c.DeliveryTimeout = cmp.Or(c.Client.DeliveryTimeout, c.DeliveryTimeout,
+		max(time.Minute, c.Linger+c.requestTimeout()))
 	c.DrainTimeout = cmp.Or(c.DrainTimeout, 30*time.Second)
 	c.ConnectTimeout = cmp.Or(c.ConnectTimeout, 10*time.Second)
 	c.setPipelineDefaults()

@@ -69,12 +69,20 @@ func (s *session) unreadOffsets(ends []int64, groups bool) (left int64, _ error)
 	return left, err
 }
 
-// lag returns how many acknowledged records the consumers have yet to read, summed over all groups.
-func (s *session) lag() int64 {
+// unread returns how many acknowledged records the consumers have not read, summed over all groups.
+func (s *session) unread() int64 {
 	if s.cfg.ConsumeOnly {
 		return s.offsetLag.Load()
 	}
 	return max(0, s.cfg.readsEach()*s.readable()-s.tally.sum.Consumed-s.earlier.unreadable)
+}
+
+// lag returns how many of those records the consumers can still read, because they have not been deleted.
+func (s *session) lag() int64 {
+	if s.cfg.ConsumeOnly {
+		return s.unread()
+	}
+	return max(0, s.unread()-s.tally.sum.Expired)
 }
 
 // readable returns how many records each group is certain to find.

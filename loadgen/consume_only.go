@@ -42,6 +42,9 @@ func (c *Config) validateConsumeOnly() error {
 	return nil
 }
 
+// clockErrorMax is how far another client's clock may be ahead, as two clocks with NTP can be.
+const clockErrorMax = 50 * time.Millisecond
+
 // measureForeign counts the records that other clients wrote. Their latency counts from their timestamps.
 func (l *load) measureForeign(e *epoch, records []*kgo.Record, seen offsetSet, now int64) {
 	timed := now >= l.timedFrom.Load() && now <= l.win.end.Load() && !l.stopped.Load()
@@ -56,9 +59,14 @@ func (l *load) measureForeign(e *epoch, records []*kgo.Record, seen offsetSet, n
 			if e.Bytes += int64(len(r.Key) + len(r.Value)); timed {
 				e.Timed++
 			}
-			if timed && !l.cfg.FromStart {
-				l.recordE2E(e, now, int64(wall.Sub(r.Timestamp)))
+			if !timed || l.cfg.FromStart {
+				continue
 			}
+			took := wall.Sub(r.Timestamp)
+			if took < -clockErrorMax {
+				e.FromFuture++
+			}
+			l.recordE2E(e, now, int64(took))
 		}
 	}
 }

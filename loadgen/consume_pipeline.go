@@ -128,7 +128,7 @@ func startPipe(ctx context.Context, l *load, source topicIdentity) (_ *pipe, not
 	}
 	// The output has its own witness, because its brokers' ids say nothing about the loaded cluster.
 	t := target{cfg: &cfg, witness: client.NewWitness()}
-	if t.shared, err = clientOpts(context.WithoutCancel(ctx), &cfg, t.witness); err != nil {
+	if err := t.prepareClients(context.WithoutCancel(ctx)); err != nil {
 		return nil, "", err
 	}
 	p := &pipe{load: l, rec: l.addRecorders(1, seriesE2E)[0], highest: map[route]uint64{},

@@ -37,6 +37,8 @@
 //	service  = answered - sent         time in the client library and the cluster
 //	delay    = sent - intended         time lost in the generator or waiting for a free buffer
 //	e2e      = consumed - intended     measured by a live consumer, on the same clock
+//	batch    = written - sent          with a linger: time in the client's batch, at most the linger
+//	cluster  = response - batch        with a linger: the rest, which comparisons judge
 //
 // A sender goroutine wakes at most once every 100 us. Above a mean rate of 12,500 records/s, that interval grows in
 // proportion to the rate, up to 1 ms at 125,000 records/s (see WakeEvery). Records that become due between two wake-ups

@@ -8,16 +8,28 @@ import (
 	"sync"
 	"time"
 
-	"dyno/internal/sleep"
 	"dyno/loadgen/internal/client"
+	"dyno/loadgen/internal/replicas"
 	"dyno/loadgen/internal/timeline"
 )
 
 // Event is a stall, an error, a leader change or another incident that the clients noticed; see Config.Events.
 type Event = timeline.Event
 
-// watchedPerSecond limits how many partitions' metadata a run requests per second.
-const watchedPerSecond = 2000
+const (
+	// watchedPerSecond limits how many partitions' metadata a run requests per second. A run with faults requests
+	// watchedWithFaults, and polls at most every watchEveryMin.
+	watchedPerSecond, watchedWithFaults = 2000, 10_000
+	watchEveryMin                       = 200 * time.Millisecond
+)
+
+// watchEvery returns the time between two polls of the metadata.
+func (s *session) watchEvery() time.Duration {
+	if len(s.cfg.Faults) > 0 {
+		return max(watchEveryMin, time.Duration(s.layout.Len())*time.Second/watchedWithFaults)
+	}
+	return collectEvery * time.Duration(1+s.layout.Len()/watchedPerSecond)
+}
 
 // events combines the events of all processes, and adds the changes in the cluster's metadata. The methods add and note
 // of a nil *events do nothing.
@@ -26,12 +38,16 @@ type events struct {
 	layout *client.Layout
 	log    *timeline.Log
 
+	replicas *replicas.Tracker
+	refusal  error // why the last answer has not described the topics; the goroutine of watch owns it
+
 	// The collector goroutine owns these fields.
 	dropped int64
 	errors  map[int32]int64 // by broker
 
-	mu      sync.Mutex
-	leaders []leadership // guarded by mu; by partition index
+	mu        sync.Mutex
+	leaders   []leadership     // guarded by mu; by partition index
+	addresses map[int32]string // guarded by mu; of every broker seen so far
 }
 
 // leadership holds a partition's leader and its latest changes.
@@ -58,7 +74,8 @@ func (l *leadership) at(ns int64) int32 {
 }
 
 func newEvents(clk *clock) *events {
-	return &events{clk: clk, log: timeline.NewLog(clk.now), errors: map[int32]int64{}}
+	return &events{clk: clk, log: timeline.NewLog(clk.now), errors: map[int32]int64{},
+		replicas: replicas.NewTracker(), addresses: map[int32]string{}}
 }
 
 // follow sets the partitions of a round, and their leaders.
@@ -95,34 +112,49 @@ func (e *events) note(kind timeline.Kind, from, to int64, broker int32, text str
 	}
 }
 
-// watch polls the metadata until ctx ends, and once more afterwards. It notes leader changes and absent brokers. It
-// ignores failed requests, because the clients report the same failures. It passes the topics' states to the callback.
-func (e *events) watch(ctx context.Context, topics *client.Topics, seen func([]client.State)) {
-	pause := collectEvery * time.Duration(1+e.layout.Len()/watchedPerSecond)
+// watch polls the metadata until ctx ends, and once more afterwards. It notes leader changes and absent brokers, but no
+// failed requests, because the clients report the same failures. It passes the topics' states to the callback.
+func (e *events) watch(ctx context.Context, topics *client.Topics, every time.Duration, seen func([]client.State)) {
 	absentSince := map[int32]int64{} // every broker seen so far; 0 while it is present
-	for last := false; !last; sleep.For(ctx, pause) {
-		last = ctx.Err() != nil
-		request, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*pause)
-		brokers, states, err := topics.Describe(request)
-		cancel()
-		if err != nil {
-			continue
-		}
+	e.notePresent(topics.Brokers, absentSince)
+	topics.Poll(ctx, every, func(v client.View) {
 		now := e.clk.now()
-		e.noteLeaders(states, now)
-		seen(states)
+		view := replicas.View{Broker: v.Broker, Asked: now - int64(time.Since(v.Asked)), At: now}
+		if v.Err != nil {
+			e.replicas.See(view)
+			return
+		}
+		if view.Partitions, e.refusal = partitionsOf(e.layout, v.States); e.refusal == nil {
+			e.replicas.See(view)
+		}
+		e.noteLeaders(v.States, now)
+		seen(v.States)
 		for broker, since := range absentSince {
 			if since != 0 {
 				e.note(timeline.Absent, since, now, broker, "", 0)
-			} else if _, present := brokers[broker]; !present {
+			} else if _, present := v.Brokers[broker]; !present {
 				absentSince[broker] = now
 				e.note(timeline.Absent, now, now, broker, "", 1)
 			}
 		}
-		for broker := range brokers {
-			absentSince[broker] = 0
-		}
+		e.notePresent(v.Brokers, absentSince)
+	})
+}
+
+func (e *events) notePresent(brokers map[int32]string, absentSince map[int32]int64) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for broker, address := range brokers {
+		absentSince[broker] = 0
+		e.addresses[broker] = address
 	}
+}
+
+// address returns the last known address of a broker.
+func (e *events) address(broker int32) string {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.addresses[broker]
 }
 
 // noteLeaders compares the topics' metadata with the known leaders. It ignores the stale view of a broker that is

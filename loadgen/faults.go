@@ -4,13 +4,10 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"io"
 	"slices"
-	"strings"
 	"time"
 
 	"dyno/internal/sleep"
-	"dyno/internal/textfile"
 	"dyno/loadgen/internal/fault"
 )
 
@@ -33,11 +30,21 @@ func (c *Config) setFaultDefaults() {
 		return
 	}
 	c.Events = true
-	c.Faults = slices.SortedStableFunc(slices.Values(c.Faults), func(a, b Fault) int { return cmp.Compare(a.At, b.At) })
+	c.Faults = slices.SortedStableFunc(slices.Values(c.Faults), func(a, b Fault) int {
+		return cmp.Compare(plannedTime(a), plannedTime(b))
+	})
 	if c.Client.RetryBackoff+c.Client.RetryBackoffMax == 0 { // Many producers together must not flood the cluster.
 		each := time.Duration(c.Producers) * time.Millisecond / 2
 		c.RetryEvery = cmp.Or(c.RetryEvery, min(max(each, retryEveryMin), javaBackoffMax))
 	}
+}
+
+// plannedTime returns the time of a fault since the start of the load, or never if the time depends on the replicas.
+func plannedTime(f Fault) time.Duration {
+	if f.AfterSync {
+		return never
+	}
+	return f.At
 }
 
 func (c *Config) validateFaults() error {
@@ -52,6 +59,9 @@ func (c *Config) validateFaults() error {
 		switch {
 		case c.UntilSteady:
 			return usage("until-steady could end the load before its commands: give --duration")
+		case f.AfterSync && (c.Faults[0].AfterSync || c.System != nil):
+			return usage("a command that waits for the replicas needs a Kafka cluster, and an earlier command with a time")
+		case f.AfterSync:
 		case f.At < c.Warmup:
 			return usage("the command at %v falls into the warm-up, in which nothing is measured: times count from "+
 				"the start of the load, so give %v or more", f.At, c.Warmup)
@@ -78,16 +88,21 @@ func (c *Config) faultNotes(partitions int) []string {
 	return nil
 }
 
-// startFaults schedules the faults, once the start of the load is known.
-func (s *session) startFaults() {
-	if len(s.cfg.Faults) == 0 {
-		return
-	}
+// scheduleFaults sets the times of the faults, once the start of the load is known.
+func (s *session) scheduleFaults() {
+	var times fault.Times
 	for _, f := range s.cfg.Faults {
-		s.faultTimes = append(s.faultTimes, s.start+int64(f.At))
+		times = append(times, s.start+min(int64(plannedTime(f)), never-s.start))
 	}
-	s.meter = fault.NewMeter(s.faultTimes)
-	s.faults.Start(func() time.Duration { return time.Duration(s.clk.now() - s.start) })
+	s.faultTimes.Store(&times)
+}
+
+// startFaults starts the faults, once the crew knows their times.
+func (s *session) startFaults() {
+	if len(s.cfg.Faults) > 0 {
+		s.meter = fault.NewMeter(len(s.cfg.Faults), s.events.replicas.HandedOver)
+		s.faults.Start(faultedLoad{s})
+	}
 }
 
 // undoAtEnd ends the faults once the load is to stop sending. It does not wait for the senders, because the fault may
@@ -96,7 +111,7 @@ func (s *session) undoAtEnd(ctx context.Context) {
 	for !s.draining.Load() && s.clk.now() < cmp.Or(s.end.Load(), never) && sleep.For(s.sending, sleepMax) {
 	}
 	if !s.renews(ctx) {
-		s.faults.Finish()
+		s.finishFaults()
 	}
 }
 
@@ -108,7 +123,7 @@ func (s *session) measureFaults(iv *interval) {
 	t := s.tally
 	sec := &fault.Second{Span: fault.Span{From: iv.StartNs, To: iv.EndNs}, Signs: t.signs, Sending: s.running(iv),
 		Response: t.scratch[seriesResponse], E2E: t.scratch[seriesE2E], Waiting: t.oldest, Unread: s.live.unreadAge(),
-		Busy: s.faults.Busy()}
+		Busy: s.faults.Busy(), Commands: *s.faultTimes.Load(), Ended: s.sendingEnded(iv)}
 	if s.backlog != nil { // the consumers are behind on purpose
 		sec.E2E, sec.Unread = newHist(), 0
 	}
@@ -117,9 +132,16 @@ func (s *session) measureFaults(iv *interval) {
 
 // faultResults ends the faults, and returns their results. The verification may be nil.
 func (s *session) faultResults(v *Verification) []FaultResult {
-	results := s.faults.Finish()
+	results := s.finishFaults()
 	if s.meter != nil {
 		s.meter.Fill(results, s.cfg.Acks != AcksNone && !s.cfg.ConsumeOnly)
+		s.fillInSync(results)
+	}
+	for i, r := range results {
+		// A smaller difference is within the precision of the polls.
+		if r.Outage != nil && *r.ClientOutage-*r.Outage > max(watchEveryMin, *r.Outage/10) {
+			results[i].ClientDelay = s.cfg.clientDelay(*r.ClientOutage - *r.Outage)
+		}
 	}
 	if v != nil {
 		fault.Apportion(results, v.harms, fault.Harm{Lost: v.Lost, Duplicated: v.Duplicated})
@@ -134,7 +156,7 @@ func (a *auditor) notePassed(p *partitionAudit, seat int, seq uint64, intended i
 	if n == 0 || a.load.timedFrom.Load() == never { // The times of the faults arrive with the window.
 		return
 	}
-	i := a.load.win.faults.Blame(intended)
+	i := a.load.faultTimes.Load().Blame(intended)
 	if duplicate {
 		a.v.harm(i).Duplicated++
 		return
@@ -160,46 +182,4 @@ func (v *Verification) harm(i int) *fault.Harm {
 		v.harms = append(v.harms, fault.Harm{})
 	}
 	return &v.harms[i]
-}
-
-// writeFaults writes the table of the faults, and the output of each command that has failed.
-func writeFaults(w io.Writer, list []FaultResult) {
-	or := func(d *time.Duration, format func(int64) string) string {
-		if d == nil {
-			return "-"
-		}
-		return format(int64(*d))
-	}
-	count := func(n *int64) string {
-		if n == nil {
-			return "-"
-		}
-		return fmt.Sprint(*n)
-	}
-	seconds := func(ns int64) string { return fmt.Sprintf("%.3f s", float64(ns)/1e9) }
-	if len(list) > 0 {
-		fmt.Fprintln(w, "\nfault at\toutage\tp99 before\tp99 during\trecovery\tlost\tduplicated\tcommand")
-	}
-	for _, f := range list {
-		at, recovery := fmt.Sprintf("%g s", f.At.Seconds()), or(f.Recovery, seconds)
-		if f.Undo {
-			at = "undo"
-		} else if !f.Ran {
-			recovery = "did not run"
-		} else if f.Recovery == nil {
-			recovery = "NOT recovered"
-		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%.100s\n", at, or(f.Outage, seconds), or(f.Before, ms),
-			or(f.During, ms), recovery, count(f.Lost), count(f.Duplicated), textfile.PrintableLine(f.Command))
-	}
-	for _, f := range list {
-		if f.Failure == "" {
-			continue
-		}
-		fmt.Fprintf(w, "The command %.100q FAILED: %s\n", f.Command, textfile.PrintableLine(f.Failure))
-		lines := strings.FieldsFunc(f.Output, func(r rune) bool { return r == '\n' })
-		for _, line := range lines[max(0, len(lines)-5):] {
-			fmt.Fprintf(w, "  | %.200s\n", textfile.PrintableLine(line))
-		}
-	}
 }

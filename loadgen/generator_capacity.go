@@ -43,7 +43,7 @@ func probeCapacity(ctx context.Context, cfg *Config, layout *client.Layout, part
 	if c.Events { // the probe pays for the events as the run does
 		l.witness.Events = timeline.NewLog(l.clk.now)
 	}
-	if l.shared, err = clientOpts(ctx, &c, l.witness); err != nil {
+	if err := l.prepareClients(ctx); err != nil {
 		return 0, err
 	}
 	defer l.close()

@@ -18,7 +18,7 @@ const (
 	histDigits = 3
 )
 
-// series identifies one kind of latency: response, service, delay or end-to-end.
+// series identifies one kind of latency; see "Time" in doc.go.
 type series int
 
 const (
@@ -26,10 +26,12 @@ const (
 	seriesService
 	seriesDelay
 	seriesE2E
+	seriesBatch
+	seriesCluster
 	seriesCount
 )
 
-var seriesNames = [seriesCount]string{"response", "service", "delay", "e2e"}
+var seriesNames = [seriesCount]string{"response", "service", "delay", "e2e", "batch", "cluster"}
 
 func newHist() *hdr.Histogram { return hdr.New(histLow, histHigh, histDigits) }
 
@@ -57,6 +59,7 @@ type counts struct {
 	Consumed    int64
 	Redelivered int64 // records that a group received again; Consumed does not include them
 	Expired     int64 // offsets that retention deleted before a live consumer reached them
+	FromFuture  int64 // records of other clients whose timestamps were impossibly late
 	Pauses      int64 // pauses of group members for a rebalance
 	PauseMax    int64 // the longest such pause, in ns
 
@@ -98,6 +101,7 @@ func (e *epoch) censor(atLeast int64) {
 	if e.hist[seriesResponse] != nil {
 		e.Censored++
 		e.record(seriesResponse, atLeast)
+		e.record(seriesCluster, atLeast)
 	}
 }
 
@@ -319,6 +323,7 @@ func (c *counts) add(o *counts) {
 	c.Consumed += o.Consumed
 	c.Redelivered += o.Redelivered
 	c.Expired += o.Expired
+	c.FromFuture += o.FromFuture
 	c.Pauses += o.Pauses
 	c.PauseMax = max(c.PauseMax, o.PauseMax)
 	for outcome, n := range o.Transactions {

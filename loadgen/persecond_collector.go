@@ -32,6 +32,7 @@ type collector struct {
 	steered       steerStep // what the crew was last told
 	heard         int64     // the time of the last response
 	lagMax        int64
+	lagAtEnd      int64 // in the last second in which the load was sending
 	live          liveState
 	sampled       int64        // the end of the last interval
 	offsetLag     atomic.Int64 // the lag with Config.ConsumeOnly
@@ -100,6 +101,9 @@ func (s *session) sample(from, to int64) (*interval, error) {
 		iv.Lag = new(s.lag())
 		if !iv.Warmup {
 			s.lagMax = max(s.lagMax, *iv.Lag)
+		}
+		if s.running(&iv) {
+			s.lagAtEnd = *iv.Lag
 		}
 	}
 	s.tally.oldest = max(s.tally.oldest, s.blindFor(to))

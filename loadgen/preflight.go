@@ -20,6 +20,7 @@ type topicFacts struct {
 	MayCompact bool // the records have keys, and the topic's configs could not be read
 	Compacted  bool // the topic's cleanup policy includes compaction
 	KeepsKeys  bool // the topic's cleanup policy is only compaction, so retention deletes nothing
+	MinInSync  int  // the topic's min.insync.replicas, or 0 if it is not known
 }
 
 // topicConfigs holds a topic's configs. It is nil if they could not be read.
@@ -71,7 +72,8 @@ func (s *session) preflight(ctx context.Context) error {
 			return err
 		}
 		s.facts = append(s.facts, topicFacts{Made: topic.Made, MayCompact: configs == nil && cfg.Workload.keyed(),
-			Compacted: configs.compacts() && !cfg.piped(), KeepsKeys: configs.keepsKeys()})
+			Compacted: configs.compacts() && !cfg.piped(), KeepsKeys: configs.keepsKeys(),
+			MinInSync: int(max(configs.number("min.insync.replicas"), 0))})
 	}
 	return nil
 }

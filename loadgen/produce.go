@@ -37,7 +37,6 @@ type window struct {
 	resume         int64        // see windowStep
 	end            atomic.Int64 // 0 if Config.Records ends the run
 	records        int64        // number of records in the timed window, if Config.Records ends the run
-	faults         fault.Times
 }
 
 // grace returns how long a late sender may continue after the end of the timed window, in ns.
@@ -109,9 +108,10 @@ type producer struct {
 	// callbacks own it.
 	heard   []int64
 	outages []fault.Partition // owned by the callbacks too; nil without Config.Faults
-	// served is owned by the callbacks too, and leaders by the sender. Both are nil unless the run measures brokers.
-	served  []partitionLoad
-	leaders []knownLeader
+	// served is owned by the callbacks too, and leaders by the sender. Each is nil unless the run needs it.
+	served   []partitionLoad
+	leaders  []knownLeader
+	requests *requestTimes // nil without a linger and faults
 }
 
 func newProducer(l *load, id int, rec *recorder) *producer {
@@ -150,7 +150,13 @@ func newProducer(l *load, id int, rec *recorder) *producer {
 		p.untouched = p.partitions
 	}
 	if cfg.measuresBrokers() {
-		p.served, p.leaders = make([]partitionLoad, p.partitions), make([]knownLeader, p.partitions)
+		p.served = make([]partitionLoad, p.partitions)
+	}
+	if cfg.measuresBrokers() || cfg.splitsLatency() {
+		p.leaders = make([]knownLeader, p.partitions)
+	}
+	if cfg.splitsLatency() || len(cfg.Faults) > 0 && cfg.System == nil {
+		p.requests = &requestTimes{clk: l.clk}
 	}
 	if cfg.System != nil { // each client of a System connects only to the server that leads its partitions
 		p.step = int32(cfg.Producers)

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"time"
 
+	"dyno/loadgen/internal/fault"
 	"dyno/loadgen/internal/proof"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -34,8 +35,9 @@ func (p *producer) settle(s *slot, err error) int64 {
 		e.censor(p.load.failedAfter(s.intended, now))
 	}
 	if p.outages != nil {
-		p.outages[s.part].Note(&e.signs, p.load.win.faults, s.intended, s.sent+int64(p.load.cfg.Linger), now,
-			fate == proof.Acked)
+		outcome := fault.Outcome{Partition: p.first + s.part, Intended: s.intended,
+			Ready: s.sent + int64(p.load.cfg.Linger), At: now, Acked: fate == proof.Acked}
+		p.outages[s.part].Note(&e.signs, *p.load.faultTimes.Load(), outcome, func() int64 { return p.lastAttempt(s) })
 	}
 	if p.served != nil && s.intended >= p.load.win.warmEnd {
 		p.noteBroker(e, s, now, fate == proof.Acked)
@@ -57,10 +59,12 @@ func (p *producer) settle(s *slot, err error) int64 {
 			e.record(seriesResponse, now-s.intended)
 			e.record(seriesDelay, s.sent-s.intended)
 			e.record(seriesService, now-s.sent)
+			p.recordSplit(e, s, now)
 			// Without a schedule, a warm-up record that completes within the timed window is measured too. Otherwise a
 			// stall that began in the warm-up and extended into the window would not show in the latencies.
 		} else if p.load.cfg.Rate == 0 && now > p.load.win.warmEnd {
 			e.record(seriesResponse, now-s.intended)
+			p.recordSplit(e, s, now)
 		}
 	case proof.Failed:
 		e.Failed++
@@ -96,6 +100,9 @@ func measuredSeries(cfg *Config) []series {
 	var which []series
 	if cfg.Acks != AcksNone && !cfg.ConsumeOnly {
 		which = append(which, seriesResponse)
+	}
+	if cfg.splitsLatency() && !cfg.ConsumeOnly {
+		which = append(which, seriesBatch, seriesCluster)
 	}
 	if cfg.Rate > 0 {
 		which = append(which, seriesDelay)

@@ -51,6 +51,7 @@ func producerOpts(cfg *Config, shared []kgo.Opt) []kgo.Opt {
 	if cfg.ClosedLoop > 0 {
 		opts = append(opts, kgo.MetadataMaxAge(time.Hour))
 	}
+	opts = slices.Concat(opts, cfg.metadataOpts(), cfg.deliveryOpts())
 	if limit := cmp.Or(cfg.BatchBytes, max(batchBytes, cfg.sizes.batch)); limit != batchBytes {
 		opts = append(opts, kgo.ProducerBatchMaxBytes(int32(limit)))
 	}

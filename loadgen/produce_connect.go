@@ -75,7 +75,7 @@ func (p *producer) connect(ctx context.Context, lead []int32) error {
 		}
 		return err
 	}
-	opts := append(producerOpts(cfg, p.load.shared), p.transactionOpts()...)
+	opts := append(p.load.producerOpts(), p.ownOpts()...)
 	cl, err := kgo.NewClient(append(opts, kgo.WithHooks(&p.dialled))...)
 	if err != nil {
 		return err
@@ -119,6 +119,14 @@ func (p *producer) connect(ctx context.Context, lead []int32) error {
 	}
 	p.dialled.take(true)
 	return nil
+}
+
+// ownOpts returns the options that tie a client to this producer.
+func (p *producer) ownOpts() []kgo.Opt {
+	if p.requests == nil {
+		return p.transactionOpts()
+	}
+	return append(p.transactionOpts(), kgo.WithHooks(p.requests))
 }
 
 // connTracker is a client hook that collects the connections that the client opens during setup.

@@ -393,18 +393,19 @@ func TestManyClients(t *testing.T) {
 		}
 		defer c.Close()
 		var open atomic.Int64
-		dial := kgo.Dialer(func(ctx context.Context, network, addr string) (net.Conn, error) {
+		dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
 			conn, err := t.Net.DialContext(ctx, network, addr)
 			if err == nil {
 				open.Add(1)
 				conn = &counted{Conn: conn, closed: sync.OnceFunc(func() { open.Add(-1) })}
 			}
 			return conn, err
-		})
+		}
 		cfg := Config{Topic: "t", ClosedLoop: 100, Duration: 20 * time.Millisecond}
 		cfg.setDefaults()
-		opts := []kgo.Opt{kgo.SeedBrokers(c.ListenAddrs()...), kgo.DisableClientMetrics(), dial}
-		l := &load{target: target{cfg: &cfg, shared: opts, layout: fourPartitions}, clk: newClock(), part: part{0, 1}}
+		opts := []kgo.Opt{kgo.SeedBrokers(c.ListenAddrs()...), kgo.DisableClientMetrics()}
+		l := &load{target: target{cfg: &cfg, shared: opts, dial: dial, layout: fourPartitions}, clk: newClock(),
+			part: part{0, 1}}
 		l.createProducers()
 		defer l.close()
 		if err := l.connect(t.Context(), make([]int32, 4)); err != nil {

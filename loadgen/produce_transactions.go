@@ -209,7 +209,7 @@ func (t *transactor) reconnect(cause error) {
 			return
 		}
 		var cl *kgo.Client
-		if cl, err = kgo.NewClient(append(producerOpts(l.cfg, l.shared), t.p.transactionOpts()...)...); err == nil {
+		if cl, err = kgo.NewClient(append(l.producerOpts(), t.p.ownOpts()...)...); err == nil {
 			t.cl = cl
 			t.p.client.Store(cl)
 			_, _, err = cl.ProducerID(t.ctx)

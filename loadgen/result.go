@@ -87,6 +87,11 @@ type Detail struct {
 	Unstored int64 `json:"unstored,omitempty"`
 	// Faults describes Config.Faults in the order of their times, and then Config.Undo.
 	Faults []FaultResult `json:"faults,omitempty"`
+	// Replicas holds the changes of the leaders and of the in-sync replicas. Its times count from Begun.
+	Replicas []ReplicaStep `json:"replicas,omitempty"`
+	// InBatch and AtCluster divide the response time of a load with a linger.
+	InBatch   *Quantiles `json:"batch_ns,omitempty"`
+	AtCluster *Quantiles `json:"cluster_ns,omitempty"`
 	// Cluster and Pauses are nil without Config.Events.
 	Cluster *Cluster       `json:"cluster,omitempty"`
 	Pauses  *MachinePauses `json:"machine_pauses,omitempty"`
@@ -109,8 +114,8 @@ func (c *Cluster) String() string {
 	return textfile.PrintableLine(fmt.Sprintf("%.80s at %.300s", cmp.Or(c.ID, "without an id"), brokers))
 }
 
-// Histogram returns the named histogram for the whole timed window. The names are response, service, delay and e2e. The
-// result is nil if that latency was not measured. The caller must not change the histogram.
+// Histogram returns the named histogram for the whole timed window. The names are response, service, delay, e2e,
+// batch and cluster. The result is nil if that latency was not measured. The caller must not change the histogram.
 func (r *Result) Histogram(name string) *hdr.Histogram {
 	if s := slices.Index(seriesNames[:], name); s >= 0 {
 		return r.hists[s]

@@ -17,6 +17,8 @@ const (
 	BottleneckGenerator Bottleneck = "generator"
 	BottleneckCluster   Bottleneck = "cluster"
 	BottleneckDisk      Bottleneck = "disk"
+	// BottleneckConsumers means that the producers kept their rate, but the consumers fell behind.
+	BottleneckConsumers Bottleneck = "consumers"
 )
 
 const (
@@ -199,6 +201,29 @@ func (s *session) setBottleneck(r *Result) {
 		e.senders = time.Duration(s.cfg.Producers) * time.Duration(s.until-s.start)
 	}
 	r.Saturated, r.Detail.Why = e.bottleneck()
+	if why := s.consumersBehind(r); why != "" && r.Saturated == BottleneckNone {
+		r.Saturated, r.Detail.Why = BottleneckConsumers, why
+	}
+}
+
+// The consumers have not kept up if they need more than catchUpMin, and more than the share catchUpShare of the window,
+// to read what is left when the last record has been acknowledged.
+const catchUpMin, catchUpShare = 5 * time.Second, 0.1
+
+// consumersBehind describes how the consumers have fallen behind, or returns "". Only consumers that were working
+// through a backlog count, because a last fetch or a rebalance can take seconds too.
+func (s *session) consumersBehind(r *Result) string {
+	if s.cfg.Consumers == 0 || s.cfg.Backlog > 0 || s.cfg.piped() {
+		return ""
+	}
+	backlog := s.lagAtEnd
+	long := s.caughtUpIn > max(catchUpMin, time.Duration(catchUpShare*float64(r.Detail.Window)))
+	large := float64(backlog) > catchUpShare*float64(s.cfg.readsEach()*r.Acked)
+	if !long || !large {
+		return ""
+	}
+	return fmt.Sprintf("the consumers were %d records behind when the load ended, and were awaited for %.0f s more",
+		backlog, s.caughtUpIn.Seconds())
 }
 
 // scheduledRate returns the scheduled records/s in the timed window, or 0 if there is no schedule.

@@ -49,7 +49,8 @@ func (s *session) result(v *Verification) *Result {
 	if cfg.Consumers > 0 { // report the live consumers' count instead of the verifier's
 		r.Detail.Live, r.Consumed = &sum.Consumed, &sum.Consumed
 		r.Detail.Consumption = &Consumption{Groups: cfg.Groups, LagMax: s.lagMax, Redelivered: sum.Redelivered,
-			Pauses: sum.Pauses, PauseMax: time.Duration(sum.PauseMax), Backlog: s.backlog.result(), Unread: s.lag()}
+			Pauses: sum.Pauses, PauseMax: time.Duration(sum.PauseMax), Backlog: s.backlog.result(), Unread: s.unread(),
+			FromFuture: sum.FromFuture}
 	}
 	s.describeSetting(r)
 	if cfg.piped() {
@@ -58,7 +59,7 @@ func (s *session) result(v *Verification) *Result {
 	if why := s.stopped.Load(); why != nil {
 		r.Detail.Stopped = *why
 	}
-	if r.Detail.Notes = s.notes; cfg.measuresBrokers() {
+	if r.Detail.Notes = slices.Concat(s.notes, cfg.lingerNotes()); cfg.measuresBrokers() {
 		r.Detail.Breakdown = s.breakdown(r)
 	}
 	if len(cfg.Agents) > 0 {
@@ -107,8 +108,9 @@ func (s *session) setLatencies(r *Result) {
 	}
 	r.Response, r.Service = QuantilesOf(r.hists[seriesResponse]), QuantilesOf(r.hists[seriesService])
 	r.Delay = QuantilesOf(r.hists[seriesDelay])
+	r.Detail.InBatch, r.Detail.AtCluster = QuantilesOf(r.hists[seriesBatch]), QuantilesOf(r.hists[seriesCluster])
 	// Missing records would make the latency look too low.
-	if s.cfg.Consumers > 0 && (s.lag() == 0 || s.cfg.ConsumeOnly) {
+	if s.cfg.Consumers > 0 && (s.unread() == 0 || s.cfg.ConsumeOnly) {
 		r.E2E = QuantilesOf(r.hists[seriesE2E])
 	}
 	r.Detail.Percentiles = map[string]int64{}
@@ -141,14 +143,14 @@ func (s *session) errors(t totals) map[string]int64 {
 	own, _ := s.errs.Snapshot()
 	all = addCounts(all, "", own)
 	// A live verification reports missing records itself, unless they are missing in a group.
-	if s.lag() > 0 && (!s.cfg.VerifyLive || s.cfg.Groups > 0) && s.crew.failure() == nil &&
+	if s.unread() > 0 && (!s.cfg.VerifyLive || s.cfg.Groups > 0) && s.crew.failure() == nil &&
 		!s.cfg.ConsumeOnly {
 		what := "stalled"
 		if s.unfinished == nil {
 			what = "missed records"
 		}
 		all = addCounts(all, "", map[string]int64{fmt.Sprintf(
-			"live consumers %s: %d records consumed of %d acknowledged", what, sum.Consumed, sum.Consumed+s.lag()): 1})
+			"live consumers %s: %d records consumed of %d acknowledged", what, sum.Consumed, sum.Consumed+s.unread()): 1})
 	}
 	if n := s.unstored(); n > 0 {
 		all = addCounts(all, "", map[string]int64{"a record was written at acks 0, but was not stored": n})

@@ -14,6 +14,8 @@ type Consumption struct {
 	LagMax int64 `json:"lag_max"`
 	// Unread is the lag at the end of the run.
 	Unread int64 `json:"unread,omitempty"`
+	// FromFuture counts the records of other clients whose timestamps were later than their arrival.
+	FromFuture int64 `json:"from_future,omitempty"`
 	// Redelivered counts the records that a group received again after a rebalance.
 	Redelivered int64 `json:"redelivered"`
 	// Pauses counts how often a member stopped consuming for a rebalance, and PauseMax is the longest such pause.
@@ -40,6 +42,9 @@ func (c *Consumption) write(w io.Writer) {
 		return
 	}
 	fmt.Fprintf(w, "consumer lag\tat most %d records\n", c.LagMax)
+	if c.FromFuture > 0 {
+		fmt.Fprintf(w, "clocks\t%d records had a timestamp in the future, so their latencies are wrong\n", c.FromFuture)
+	}
 	if c.Groups > 0 {
 		fmt.Fprintf(w, "groups\t%d per topic; %d pauses for a rebalance, the longest %v; %d records redelivered\n",
 			c.Groups, c.Pauses, c.PauseMax.Round(time.Millisecond), c.Redelivered)

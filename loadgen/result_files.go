@@ -39,7 +39,7 @@ func (r *Result) WriteSeries(w io.Writer) error {
 func (r *Result) WriteCSV(w io.Writer) error {
 	var b bytes.Buffer
 	b.WriteString("start_s,end_s,warmup,sent,acked,failed,unknown,consumed,backpressure")
-	for _, name := range seriesNames {
+	for _, name := range seriesNames[:seriesBatch] {
 		fmt.Fprintf(&b, ",%[1]s_p50_ns,%[1]s_p99_ns,%[1]s_p999_ns,%[1]s_max_ns", name)
 	}
 	b.WriteString(",lag\n")

@@ -217,7 +217,7 @@ func TestWriteDir(t *testing.T) {
 		}
 		files[file.Name()] = string(raw)
 	}
-	if err != nil || len(files) != len(Files())-1 || files["e2e.hgrm"] != "" {
+	if err != nil || len(files) != len(Files())-3 || files["e2e.hgrm"]+files["batch.hgrm"]+files["cluster.hgrm"] != "" {
 		t.Errorf("%d files of %v, %v", len(files), Files(), err)
 	}
 	for name, h := range readLog(t, []byte(files["latency.hlog"])) {

@@ -91,7 +91,7 @@ func (r *Result) writeFindings(w io.Writer) {
 		fmt.Fprintln(w, "\nlatency\tp50\tp90\tp99\tp99.9\tmax")
 	}
 	names := append(seriesNames[:], "commit")
-	for i, q := range []*Quantiles{r.Response, r.Service, r.Delay, r.E2E, commit} {
+	for i, q := range []*Quantiles{r.Response, r.Service, r.Delay, r.E2E, d.InBatch, d.AtCluster, commit} {
 		if q != nil {
 			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n", names[i], ms(q.P50), ms(q.P90), ms(q.P99), ms(q.P999),
 				ms(q.Max))

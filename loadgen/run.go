@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"dyno/internal/dialer"
 	"dyno/loadgen/internal/client"
 	"dyno/loadgen/internal/fault"
+	"dyno/loadgen/internal/replicas"
 	"dyno/loadgen/internal/timeline"
 )
 
@@ -31,9 +33,10 @@ type session struct {
 	collector
 	earlier earlierRounds
 
-	faults     *fault.Runner
-	faultTimes fault.Times
-	meter      *fault.Meter // nil without Config.Faults; the collector goroutine owns it
+	faults        *fault.Runner
+	faultTimes    atomic.Pointer[fault.Times]
+	meter         *fault.Meter                     // nil without Config.Faults; the collector goroutine owns it
+	replicasAtEnd atomic.Pointer[replicas.History] // when the load stopped sending
 
 	first    []int64 // end offsets before anything was sent; for Read, the log start offsets
 	warm     mark    // offsets and counters at the start of the timed window
@@ -43,8 +46,9 @@ type session struct {
 	// unfinished is like behind, but includes the groups. passedOver counts the offsets that the groups have skipped.
 	unfinished error
 	passedOver int64
-	final      []int64   // end offsets after the last response arrived
-	ended      time.Time // when the last record of the timed window was confirmed
+	caughtUpIn time.Duration // how long the live consumers were awaited after the last response
+	final      []int64       // end offsets after the last response arrived
+	ended      time.Time     // when the last record of the timed window was confirmed
 	// endErr is set if the final end offsets could not be listed. The field final then holds end offsets that are
 	// derived from the acknowledged offsets.
 	endErr error
@@ -97,6 +101,7 @@ func Run(ctx context.Context, cfg Config) (r *Result, err error) {
 	if s.cfg.Events {
 		r.Detail.Begun = r.begun
 		r.Detail.Events, r.Detail.EventsDropped = s.events.result(s.start)
+		r.Detail.Replicas = s.replicaSteps()
 	}
 	if lost := s.crew.failure(); lost != nil {
 		r.Detail.Failure = lost.Error()
@@ -128,7 +133,7 @@ func (s *session) setUp(ctx context.Context, steps ...func(context.Context) erro
 func (s *session) rounds(ctx context.Context) (r *Result, err error) {
 	for {
 		if err = s.drive(ctx); !s.renews(ctx) {
-			s.faults.Finish()
+			s.finishFaults()
 		}
 		if err == nil {
 			err = s.settle()

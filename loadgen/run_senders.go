@@ -10,8 +10,10 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"dyno/internal/dialer"
 	"dyno/internal/sleep"
 	"dyno/loadgen/internal/client"
+	"dyno/loadgen/internal/fault"
 	"dyno/loadgen/internal/proof"
 	"dyno/loadgen/internal/shape"
 )
@@ -19,7 +21,9 @@ import (
 // target is what every client of a run needs in order to reach the topics.
 type target struct {
 	cfg     *Config
-	shared  []kgo.Opt // options common to all clients
+	shared  []kgo.Opt   // options common to all clients
+	dial    dialer.Func // the dialer among them
+	seeds   []string    // the brokers among them, after addSeeds
 	witness *client.Witness
 	layout  *client.Layout
 	topics  *client.Topics // nil if Config.System is set
@@ -43,6 +47,8 @@ type load struct {
 	contents    *contents     // nil without samples
 	rarePayload []byte        // see rareSizes
 	router      *shape.Router // nil without weights
+
+	faultTimes atomic.Pointer[fault.Times] // set with the window
 
 	win       window
 	began     atomic.Int64 // when the senders started
@@ -132,7 +138,8 @@ func (l *load) close() {
 // openWindow sets the start and the end of the warm-up and the timed window.
 func (l *load) openWindow(w windowStep) {
 	l.win.start, l.win.warmEnd, l.win.records = w.Start, w.WarmEnd, l.cfg.Records
-	l.win.resume, l.win.faults = w.Resume, w.Faults
+	l.win.resume = w.Resume
+	l.faultTimes.Store(&w.Faults)
 	l.timedFrom.Store(w.WarmEnd)
 	if l.cfg.Events {
 		l.witness.Begin()

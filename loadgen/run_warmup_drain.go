@@ -25,7 +25,7 @@ func (s *session) drive(ctx context.Context) error {
 	var collectErr error
 	side.Go(func() { collectErr = s.collect(collecting) })
 	if s.events != nil && s.topics != nil {
-		side.Go(func() { s.events.watch(collecting, s.topics, s.watchTopics()) })
+		side.Go(func() { s.events.watch(collecting, s.topics, s.watchEvery(), s.watchTopics()) })
 	}
 	if s.cfg.Warmup > 0 && s.earlier.rounds == 0 {
 		side.Go(s.markAfterWarmup)
@@ -48,14 +48,16 @@ func (s *session) drive(ctx context.Context) error {
 	s.draining.Store(true)
 	blind := s.blindFor(s.clk.now())
 	if !s.renews(ctx) { // Draining and verifying need a cluster that works again.
-		s.faults.Finish()
+		s.finishFaults()
 	}
 	drainErr := s.drain(background)
 	var reached []int64
 	if s.cfg.piped() && s.crew.failure() == nil {
 		s.awaitPipeline()
 	} else if s.cfg.consumes() && s.crew.failure() == nil && !s.cfg.ConsumeOnly && !s.gone() {
+		drained := time.Now()
 		reached = s.awaitConsumers(ctx)
+		s.caughtUpIn = time.Since(drained)
 	}
 	quit()
 	if side.Wait(); reached != nil && s.cfg.Groups > 0 {
@@ -82,8 +84,9 @@ func (s *session) openWindow(ctx context.Context) error {
 	cfg := s.cfg
 	if s.earlier.rounds > 0 {
 		s.events.follow(s.layout, s.lead)
+		s.followReplicas()
 		resume := s.clk.now() + int64(startDelayMax)
-		return s.crew.tell(ctx, windowStep{s.start, s.warmEnd, s.steered.End, resume, s.faultTimes})
+		return s.crew.tell(ctx, windowStep{s.start, s.warmEnd, s.steered.End, resume, *s.faultTimes.Load()})
 	}
 	s.tally = newTally()
 	if cfg.measuresBrokers() {
@@ -107,13 +110,15 @@ func (s *session) openWindow(ctx context.Context) error {
 	if cfg.Events {
 		s.events = newEvents(s.clk)
 		s.events.follow(s.layout, s.lead)
+		s.followReplicas()
 	}
 	s.sampled = s.start
-	s.startFaults()
-	if err := s.crew.tell(ctx, windowStep{s.start, s.warmEnd, s.steered.End, 0, s.faultTimes}); err != nil {
+	s.scheduleFaults()
+	if err := s.crew.tell(ctx, windowStep{s.start, s.warmEnd, s.steered.End, 0, *s.faultTimes.Load()}); err != nil {
 		return err
 	}
 	s.end.Store(s.steered.End)
+	s.startFaults()
 	if cfg.Backlog == 0 {
 		return nil
 	}

@@ -89,7 +89,7 @@ const limitsHelp = `; exit with code 4 if one is missed; quote < and >:
   errors=0      failed and unknown records, or a share such as 0.1%
   lost=0        with --verify; also duplicated and reordered
   lag=1000      highest consumer lag, in records
-  recovery=10s  with --at: time until the load is normal again; also outage`
+  recovery=10s  with --at: time until the load is normal again; also outage, client-outage and in-sync`
 
 func (c *Config) verdictSettings() setting.Table {
 	return setting.Group("Verdict and output", setting.Table{
@@ -163,11 +163,19 @@ func (c *Config) producerSettings() setting.Table {
 
 func (c *Config) retrySettings() setting.Table {
 	s := &c.Client
-	return setting.Group("Retries and requests in flight", setting.Table{
+	return setting.Group("Timeouts and retries", setting.Table{
+		{Name: "request-timeout-ms", Help: "how long a client waits for a response (default 10000)",
+			Value: kafkaTime(&s.RequestTimeout), NoZero: setting.Both, InLoginFile: true},
+		{Name: "delivery-timeout-ms", Help: "time after which a record fails (default 60000, unless it is in flight)",
+			Aliases: []string{"message.timeout.ms"}, Value: kafkaTime(&s.DeliveryTimeout), InLoginFile: true},
+		{Name: "retries", Help: "how often a producer may send a batch again (default no limit)",
+			Aliases: []string{"message.send.max.retries"}, Value: s.retriesValue(), InLoginFile: true},
+		{Name: "metadata-max-age-ms", Help: "how often a client refreshes its metadata (default 300000)",
+			Value: kafkaTime(&s.MetadataMaxAge), InLoginFile: true},
 		{Name: "retry-backoff-ms", Help: "first pause before a retry (default 100)",
-			Value: kafkaTime(&s.RetryBackoff), NoZero: setting.Both},
+			Value: kafkaTime(&s.RetryBackoff), NoZero: setting.Both, InLoginFile: true},
 		{Name: "retry-backoff-max-ms", Help: "longest pause before a retry (default 1000)",
-			Value: kafkaTime(&s.RetryBackoffMax), NoZero: setting.Both},
+			Value: kafkaTime(&s.RetryBackoffMax), NoZero: setting.Both, InLoginFile: true},
 		{Name: "inflight", Help: "produce requests in flight per connection; always 5 with acks all", Default: "5",
 			Only: setting.Flag, Value: setting.Int(&c.Inflight), NoZero: setting.Flag, Needs: setting.Producers},
 		{Name: "max-in-flight-requests-per-connection", Help: "the same as --inflight",

@@ -147,3 +147,15 @@ func kafkaTime(to *time.Duration) setting.Value { return setting.Milliseconds(to
 func (s *ClientSettings) fetchWaitValue() setting.Value {
 	return kafkaTime(&s.FetchMaxWait).Then(func() { s.FetchMaxWait = max(s.FetchMaxWait, retryEveryMin) })
 }
+
+func (s *ClientSettings) retriesValue() setting.Value {
+	var retries int
+	v := setting.Int(&retries).Then(func() {
+		s.Tries = retries + 1
+		if retries < 0 { // Validate rejects it
+			s.Tries = retries
+		}
+	})
+	v.IsZero = func() bool { return s.Tries == 0 }
+	return v
+}

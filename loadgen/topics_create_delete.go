@@ -67,7 +67,7 @@ func (s *session) open(ctx context.Context) (err error) {
 		}
 		return nil
 	}
-	if s.shared, err = clientOpts(ctx, cfg, s.witness); err != nil {
+	if err := s.prepareClients(ctx); err != nil {
 		return err
 	}
 	if err := client.DialAny(ctx, cfg.Brokers, cfg.ConnectTimeout); err != nil {
@@ -91,5 +91,6 @@ func (s *session) open(ctx context.Context) (err error) {
 		return cfg.advise(err)
 	}
 	s.layout, s.lead = s.topics.Layout, s.topics.Leaders
+	s.addSeeds(s.topics.HolderAddresses())
 	return nil
 }

@@ -198,7 +198,7 @@ func (l *load) sealEnds(ctx context.Context, ends []int64) ([]int64, error) {
 	if l.lastValues == nil || l.cfg.Tombstones == 0 && !l.cfg.Transactions {
 		return ends, nil
 	}
-	cl, err := kgo.NewClient(append(producerOpts(l.cfg, l.shared), kgo.MaxBufferedRecords(len(ends)))...)
+	cl, err := kgo.NewClient(append(l.producerOpts(), kgo.MaxBufferedRecords(len(ends)))...)
 	if err != nil {
 		return nil, usage("%w", err)
 	}

@@ -150,7 +150,7 @@ func (a *auditor) truncated(partition int32, offset, records int64) {
 	a.v.found(&a.v.Truncated, "truncated", a.load.offence(partition, offset))
 	a.v.Truncated += records - 1
 	if a.v.Lost += records; len(a.load.cfg.Faults) > 0 && a.load.timedFrom.Load() != never {
-		a.v.harm(a.load.win.faults.Blame(a.load.clk.now())).Lost += records
+		a.v.harm(a.load.faultTimes.Load().Blame(a.load.clk.now())).Lost += records
 	}
 }
 

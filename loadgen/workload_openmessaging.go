@@ -92,11 +92,11 @@ func isOpenMessaging(keys []string) bool {
 // translate converts an OpenMessaging Benchmark workload to dyno's keys. It adds the samples directly to cfg.
 func (w *workloadReader) translate(cfg *Config) error {
 	if w.has("driverClass") {
-		return w.doc.Errorf("driverClass", "this is a driver file, not a workload: give its settings as flags")
+		return w.doc.Errorf("driverClass", "this is a driver file, not a workload: give it to --driver")
 	}
 	// OpenMessaging ignores unknown keys. A key that resembles a known key is still refused, as a typing error.
 	for _, key := range w.keys {
-		if textfile.Nearest(key, keyNames(OpenMessagingKeys())) == "" {
+		if !looksKnown(key) {
 			w.note("the unknown key %q is ignored", key)
 			w.doc.Drop(key)
 		}
@@ -111,6 +111,17 @@ func (w *workloadReader) translate(cfg *Config) error {
 		return err
 	}
 	return w.translateValues(&o, cfg, rng)
+}
+
+// typoBytesMax is by how many bytes a typing error changes the length of a key at most. A larger difference is another
+// word, as in the keys of OpenMessaging's forks.
+const typoBytesMax = 2
+
+// looksKnown reports whether a key is an OpenMessaging key, or such a key with a typing error.
+func looksKnown(key string) bool {
+	nearest := textfile.Nearest(key, keyNames(OpenMessagingKeys()))
+	letters := len(strings.NewReplacer("-", "", "_", "").Replace(key))
+	return nearest != "" && max(letters-len(nearest), len(nearest)-letters) <= typoBytesMax
 }
 
 // add adds a key to the workload.

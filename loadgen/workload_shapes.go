@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -24,18 +25,25 @@ func (c *Config) setRate(text string) error {
 	case unit == shape.Times:
 		rate *= c.Rate
 	case unit == shape.Bytes:
-		rate /= c.Workload.meanBytes()
+		rate /= c.Workload.meanBytes(c.Tombstones)
 	}
 	c.Rate = rate
 	return nil
 }
 
-// meanBytes returns the mean size of a record's key and value.
-func (w Workload) meanBytes() float64 {
+// meanBytes returns the mean size of a record's key, value and headers, given the share of the tombstones. It omits the
+// header with the verification data.
+func (w Workload) meanBytes(tombstones float64) float64 {
 	w.setDefaults()
-	n := float64(w.Size.mean())
+	n := w.Size.cappedMean()
 	if list := w.Samples.values(); len(list) > 0 {
 		n = float64(measure(list, sliceLen).total) / float64(len(list))
+	}
+	n = n*(1-tombstones) + float64(w.HeaderBytes)
+	if s := w.Samples; s != nil {
+		for _, h := range slices.Concat(s.Headers...) {
+			n += float64(len(h.Key)+len(h.Value)) / float64(len(s.Headers))
+		}
 	}
 	if s := w.Samples; s != nil && len(s.Keys) > 0 {
 		n += float64(measure(s.Keys, sliceLen).total) / float64(len(s.Keys))

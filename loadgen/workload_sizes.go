@@ -35,6 +35,17 @@ func (s *Size) mean() int {
 	return cmp.Or(s.Mean, s.Fixed)
 }
 
+// cappedMean returns the mean of the sizes that are sent, in which Max has replaced each larger log-normal size.
+func (s *Size) cappedMean() float64 {
+	if s.Mean == 0 || s.Max <= 0 || s.Sigma <= 0 {
+		return float64(s.mean())
+	}
+	mean, most := float64(s.Mean), float64(s.Max)
+	normalBelow := func(z float64) float64 { return math.Erfc(-z/math.Sqrt2) / 2 }
+	z := math.Log(most/mean) / s.Sigma
+	return mean*normalBelow(z-s.Sigma/2) + most*normalBelow(-z-s.Sigma/2)
+}
+
 func (s *Size) least() int {
 	if s.Mix != nil {
 		least, _ := s.Mix.Bounds()

@@ -31,9 +31,9 @@ func TestLoadExitCodes(t *testing.T) {
 			"UNMEASURABLE"},
 		{[]string{"lag=10"}, 2, loadgen.ErrAgent, exitcode.Violation, "violation: 2 lost", "FAIL"},
 	} {
-		cmd, fl := newLoadCommand(), loadResultFlags{out: t.TempDir(), slo: c.slo}
+		cmd, fl := newLoadCommand(), loadResultFlags{out: t.TempDir()}
 		cmd.SetOut(io.Discard)
-		cfg := loadgen.Config{Consumers: 1}
+		cfg := loadgen.Config{Consumers: 1, Limits: c.slo}
 		err := fl.run(cmd, cfg, func(context.Context, loadgen.Config) (*loadgen.Result, error) {
 			r := &loadgen.Result{}
 			r.Schema, r.Failed, r.Detail.Consumption = loadgen.JSONSchema, 1, &loadgen.Consumption{LagMax: 20}

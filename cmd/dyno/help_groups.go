@@ -26,7 +26,7 @@ var labOutput = helpGroup{"Output", "out results root record data json all plain
 var flagGroups = map[string][]helpGroup{
 	"dyno load": {
 		{"Cluster and topics", ""}, {"Pace and length", "workload"}, {"Verdict and output", "slo* out json metrics"},
-		{"Records", ""}, {"Producers", ""}, {"Retries and requests in flight", ""}, {"Transactions", ""},
+		{"Records", ""}, {"Producers", "producer-props driver"}, {"Timeouts and retries", ""}, {"Transactions", ""},
 		{"Consumers", "read"}, {"Faults", "at undo at-*"}, {"Pipelines", "read-*"},
 	},
 	"dyno compare": {

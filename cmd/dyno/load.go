@@ -17,6 +17,7 @@ type loadFlags struct {
 	workload string
 	read     bool
 	cluster  clusterFlags
+	kafka    kafkaSettingFlags
 	pipeline pipelineFlags
 	result   loadResultFlags
 	agents   agentFlags
@@ -32,7 +33,7 @@ func newLoadCommand() *cobra.Command {
 		Short:   "Load a Kafka-protocol cluster, measure response times and, with --verify, read every record back",
 		Long:    loadAbout,
 		Example: loadExamples,
-		Args:    noArgs,
+		Args:    fl.kafka.takeArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := fl.apply(cmd, &cfg); err != nil {
 				return exitcode.Wrap(exitcode.Usage, err)
@@ -63,6 +64,7 @@ func addLoadFlags(cmd *cobra.Command, cfg *loadgen.Config, fl *loadFlags) {
 	fl.settings = addSettings(f, loadgen.Settings(cfg))
 	f.BoolVar(&fl.read, "read", false, "read the topic from its start to its current end instead of producing")
 	fl.cluster.add(cmd)
+	fl.kafka.add(cmd)
 	fl.pipeline.add(cmd)
 	fl.faults.add(cmd)
 	fl.result.add(cmd)
@@ -77,26 +79,37 @@ func (fl *loadFlags) apply(cmd *cobra.Command, cfg *loadgen.Config) error {
 		delete(fl.settings.given, "rate")
 		_ = cmd.Flags().Set("saturate", "true") // the value is valid
 	}
+	if err := fl.kafka.setFlags(cmd, fl.settings); err != nil {
+		return err
+	}
 	if err := fl.settings.apply(cmd); err != nil {
 		return err
 	}
 	if err := fl.cluster.apply(&cfg.Brokers, &cfg.TLS, &cfg.SASL); err != nil {
 		return err
 	}
-	fl.cluster.noteUnused(cmd)
 	if err := fl.pipeline.apply(&cfg.Pipeline); err != nil {
 		return err
 	}
 	if given("metrics") && fl.result.metrics == "" {
 		return usageError("--metrics is empty: give a port")
 	}
+	applyKind := fl.applyLoad
 	if fl.read {
-		return fl.applyRead(cmd, cfg)
+		applyKind = fl.applyRead
 	}
+	if err := applyKind(cmd, cfg); err != nil {
+		return err
+	}
+	return fl.kafka.applyFiles(cmd, fl.cluster.config, cfg)
+}
+
+// applyLoad applies the faults and the workload file, which --read does not have.
+func (fl *loadFlags) applyLoad(cmd *cobra.Command, cfg *loadgen.Config) error {
 	if err := cmp.Or(fl.faults.apply(cmd, cfg), fl.checkFlags(cmd, cfg)); err != nil {
 		return err
 	}
-	if err := fl.settings.readWorkload(cmd, fl.workload, cfg, given); err != nil || !cfg.ConsumeOnly {
+	if err := fl.settings.readWorkload(cmd, fl.workload, cfg, cmd.Flags().Changed); err != nil || !cfg.ConsumeOnly {
 		return err
 	}
 	return fl.settings.refuse(cmd, "a load with 0 producers", setting.Producers)

@@ -10,6 +10,7 @@ import (
 
 	"dyno/cmd/internal/exitcode"
 	"dyno/cmd/internal/shell"
+	"dyno/internal/setting"
 	"dyno/loadgen"
 
 	"github.com/spf13/cobra"
@@ -24,7 +25,9 @@ type faultFlags struct {
 func (fl *faultFlags) add(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringArrayVar(&fl.at, "at", nil,
-		"run a shell command at a time since the start, and measure its effect: 'TIME:COMMAND'; repeatable")
+		`run a shell command at a time since the start, and measure its effect: 'TIME:COMMAND'; repeatable;
+the TIME in-sync or in-sync+10s waits for all earlier commands, and until all replicas are in sync;
+$DYNO_LEADER, $DYNO_LEADER_ADDRESS and $DYNO_CONTROLLER name brokers`)
 	f.StringArrayVar(&fl.undo, "undo", nil,
 		"run this shell command when the load stops sending, however it ends, even if dyno is killed; repeatable")
 	f.DurationVar(&fl.timeout, "at-timeout", 2*time.Minute, "stop a command of --at or --undo after this time")
@@ -45,15 +48,16 @@ func (fl *faultFlags) apply(cmd *cobra.Command, cfg *loadgen.Config) error {
 	}
 	for _, text := range fl.at {
 		when, command, found := strings.Cut(text, ":")
-		at, err := time.ParseDuration(strings.TrimSpace(when))
-		if !found || err != nil || at < 0 {
+		f, valid := parseFaultTime(when)
+		if !found || !valid {
 			return usageError("--at %.20q: want TIME:COMMAND, such as '60s:kubectl delete pod kafka-1'", when)
-		} else if err := check("at", command); err != nil {
+		}
+		if err := check("at", command); err != nil {
 			return err
 		}
-		run := func(ctx context.Context) (string, error) { return shell.Run(ctx, command, fl.timeout) }
-		cfg.Faults = append(cfg.Faults, loadgen.Fault{At: at, Text: strings.TrimSpace(command),
-			Run: reported(cmd.ErrOrStderr(), fmt.Sprint("the command at ", at), run)})
+		f.Text = strings.TrimSpace(command)
+		f.Run = reported(cmd.ErrOrStderr(), "the command at "+strings.TrimSpace(when), fl.runner(command))
+		cfg.Faults = append(cfg.Faults, f)
 	}
 	for _, command := range fl.undo {
 		if err := check("undo", command); err != nil {
@@ -61,6 +65,30 @@ func (fl *faultFlags) apply(cmd *cobra.Command, cfg *loadgen.Config) error {
 		}
 	}
 	return nil
+}
+
+// parseFaultTime parses a time such as 60s, in-sync or in-sync+10s.
+func parseFaultTime(text string) (f loadgen.Fault, valid bool) {
+	text, f.AfterSync = strings.CutPrefix(strings.TrimSpace(text), "in-sync")
+	if f.AfterSync && text == "" {
+		return f, true
+	}
+	if f.AfterSync && !strings.HasPrefix(text, "+") {
+		return f, false
+	}
+	f.At, valid = setting.ParseDuration(text)
+	return f, valid && f.At >= 0
+}
+
+// runner returns the function that runs a command of --at.
+func (fl *faultFlags) runner(command string) func(context.Context) (string, error) {
+	return func(ctx context.Context) (string, error) {
+		variables, err := loadgen.FaultEnvironment(ctx, command)
+		if err != nil {
+			return "", err
+		}
+		return shell.Run(ctx, command, fl.timeout, variables...)
+	}
 }
 
 // reported makes a command announce its start and its failure on a terminal, so that a user need not wait for the

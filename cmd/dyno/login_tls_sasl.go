@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"fmt"
 	"io"
 	"os"
@@ -108,23 +107,9 @@ func (fl *clusterFlags) apply(brokers *[]string, t *loadgen.TLSConfig, s *loadge
 	return nil
 }
 
-// relatedFlags maps a client's settings to the flags that replace them, unless the setting is a name of its flag.
-var relatedFlags = map[string]string{"enable.idempotence": "acks", "group.id": "group-prefix",
-	"transactional.id": "transactions"}
-
-// noteUnused names the settings in --command-config that a load does not apply, each with the flag to use instead.
+// noteUnused names the settings in --command-config that concern neither the brokers nor the login.
 func (fl *clusterFlags) noteUnused(cmd *cobra.Command) {
-	if fl.config == "" {
-		return
-	}
-	names := loadgen.UnusedClientProperties(fl.config)
-	for i, name := range names {
-		if f := cmd.Flag(cmp.Or(relatedFlags[name], name)); f != nil {
-			names[i] += " (use --" + f.Name + ")"
-		}
-	}
-	if len(names) > 0 {
-		fmt.Fprintf(cmd.ErrOrStderr(), "note: these settings in %s are not applied: %s\n",
-			textfile.PrintableLine(fl.config), strings.Join(names, ", "))
+	if fl.config != "" {
+		noteUnapplied(cmd, fl.config, withFlags(cmd, loadgen.UnusedClientProperties(fl.config)))
 	}
 }

@@ -45,6 +45,8 @@ type Setting struct {
 	NoZero Source // where zero or an empty text is an error, because it would select the default in silence
 	// Late applies the flag after the workload file, and the key after the other keys.
 	Late bool
+	// InLoginFile means that the setting also applies if it stands in a client.properties file.
+	InLoginFile bool
 
 	Needs    Need
 	NewTopic bool     // the setting applies only to a topic that the load creates
@@ -102,6 +104,18 @@ func Group(title string, settings Table) Table {
 func (t Table) Find(name string) *Setting {
 	if i := slices.IndexFunc(t, func(s *Setting) bool { return s.Name == name }); i >= 0 {
 		return t[i]
+	}
+	return nil
+}
+
+// FindProperty returns the key that has the name of one of Kafka's client settings, or nil. Such a name has dots where
+// the key or an alias may have hyphens.
+func (t Table) FindProperty(name string) *Setting {
+	for _, s := range t {
+		named := s.Name == strings.ReplaceAll(name, ".", "-") || slices.Contains(s.Aliases, name)
+		if named && s.In(Key) && !s.Value.IsPath {
+			return s
+		}
 	}
 	return nil
 }

@@ -290,10 +290,13 @@ func (l *Load) Run(ctx context.Context, in *lab.Lab, name string, cfg loadgen.Co
 		in.CautionOnce(
 			"the brokers fell behind the rate in some runs, whose latency grows with the length of the window")
 	}
+	if r.Detail.AtCluster != nil {
+		in.CautionOnce(fmt.Sprintf("the response times omit the linger of up to %v in the client's batch", cfg.Linger))
+	}
 	if r.Incomplete() != "" {
 		in.CautionOnce("retention deleted some records before they were verified")
 	}
-	err = out.SetResponse(r.Histogram("response"))
+	err = out.SetResponse(cmp.Or(r.Histogram("cluster"), r.Histogram("response")))
 	if cfg.Rate == 0 && cfg.ClosedLoop == 0 { // at saturation, the tail only reflects the producers' buffers
 		out.Responses = gate.Histogram{}
 	}
@@ -306,7 +309,7 @@ func (l *Load) values(r *loadgen.Result, marks []float64) map[string]float64 {
 	if l.Config.Rate > 0 {
 		v = map[string]float64{valueRate: r.MsgsPerS}
 	}
-	if q := r.Response; q != nil {
+	if q := cmp.Or(r.Detail.AtCluster, r.Response); q != nil { // a linger would hide a change of the cluster
 		v[valueP50], v[valueP99], v[valueP999] = float64(q.P50)/1e6, float64(q.P99)/1e6, float64(q.P999)/1e6
 	}
 	if q := r.E2E; q != nil {

@@ -69,6 +69,9 @@ func commandProblems(r *loadgen.Result) (list []string) {
 	for _, f := range r.Detail.Faults {
 		switch {
 		case stopped && (!f.Ran || f.Stopped):
+		case !f.Ran && f.AfterSync:
+			list = append(list, fmt.Sprintf("the command %.80q did not run, because an earlier command failed or the "+
+				"load ended before the replicas were in sync", f.Command))
 		case !f.Ran:
 			list = append(list, fmt.Sprintf("the load ended before the command at %v", f.At))
 		case f.Undo && f.Failure != "":
@@ -98,6 +101,9 @@ func shortfalls(r *loadgen.Result) (list []string) {
 	}
 	if c := r.Detail.Consumption; c != nil && r.Detail.Mode != ModeConsume {
 		add(c.Unread, "records did not reach the consumers")
+	}
+	if r.Saturated == loadgen.BottleneckConsumers {
+		list = append(list, "the consumers did not keep up")
 	}
 	for _, f := range r.Detail.Faults {
 		if f.Ran && !f.Undo && f.Recovery == nil {

@@ -2,6 +2,7 @@ package conclusion
 
 import (
 	"encoding/json"
+	"fmt"
 	"math"
 	"slices"
 	"strconv"
@@ -17,6 +18,19 @@ type LoadFigure struct {
 	record.Unit
 	Group, Title string
 	Value        float64
+	// Doubt, if set, says why Value is only a bound or cannot be right. Such a figure meets no limit.
+	Doubt string
+}
+
+// meets reports whether the figure is certain to meet a limit. Every limit is judged here.
+func (f LoadFigure) meets(limit float64) bool {
+	if f.Doubt != "" || f.Value < 0 || math.IsInf(f.Value, 0) {
+		return false
+	}
+	if f.Better == "higher" {
+		return f.Value >= limit
+	}
+	return f.Value <= limit
 }
 
 // These are the groups of the figures of a load.
@@ -31,7 +45,8 @@ const (
 func LoadFigures(r *loadgen.Result) (list []LoadFigure) {
 	group := GroupRecords
 	add := func(name, unit, better, title string, v float64) {
-		list = append(list, LoadFigure{record.Unit{Name: name, Unit: unit, Better: better}, group, title, v})
+		list = append(list, LoadFigure{Unit: record.Unit{Name: name, Unit: unit, Better: better}, Group: group,
+			Title: title, Value: v, Doubt: doubt(r, name)})
 	}
 	count := func(name, better, title string, n *int64) {
 		if n != nil {
@@ -60,35 +75,63 @@ func LoadFigures(r *loadgen.Result) (list []LoadFigure) {
 	add("throttled", "ns", "lower", "throttled by a quota", float64(r.Throttled))
 	add("client_cpu", "ns", "lower", "CPU time of the generator", r.ClientCPUS*1e9)
 	group = GroupLatency
-	for i, q := range []*loadgen.Quantiles{r.Response, r.E2E} {
+	for _, latency := range []struct {
+		prefix, title string
+		quantiles     *loadgen.Quantiles
+	}{{"response_", "response ", r.Response}, {"e2e_", "end-to-end ", r.E2E},
+		{"cluster_", "at the cluster ", r.Detail.AtCluster}} {
 		for _, name := range quantileNames {
-			if q != nil {
-				add([]string{"response_", "e2e_"}[i]+name, "ns", "lower",
-					[]string{"response ", "end-to-end "}[i]+name, float64(Quantile(q, name)))
+			if q := latency.quantiles; q != nil {
+				add(latency.prefix+name, "ns", "lower", latency.title+name, float64(Quantile(q, name)))
 			}
 		}
 	}
 	return slices.Concat(list, faultFigures(r.Detail.Faults), consumerFigures(r.Detail.Consumption))
 }
 
-// faultFigures lists the worst effects of the faults that ran. A figure is missing unless all of them have it.
+// doubt says why a figure of the records or of the latencies cannot be taken as measured, or returns "".
+func doubt(r *loadgen.Result, name string) string {
+	d := &r.Detail
+	kind, quantile, _ := strings.Cut(name, "_")
+	isLatency := kind == "response" || kind == "e2e" || kind == "cluster"
+	beyond := 1 - percentileOf(quantile)/100 // the share of the records that a quantile omits
+	switch due := dueRecords(r); {
+	case isLatency && float64(d.Censored) > beyond*float64(due): // Such a record is later than any limit.
+		return fmt.Sprintf("%d of %d records were never acknowledged", d.Censored, due)
+	case kind == "e2e" && d.Consumption != nil && float64(d.Consumption.FromFuture) > beyond*float64(d.Confirmed):
+		return fmt.Sprintf("%d records had a timestamp in the future, so the clocks differ", d.Consumption.FromFuture)
+	case slices.Contains(harms, kind) && d.Verification != nil && d.Verification.Unchecked > 0:
+		return fmt.Sprintf("%d records were not checked", d.Verification.Unchecked)
+	}
+	return ""
+}
+
+// faultFigures lists the worst effects of the faults. A figure is missing unless all faults that ran have it.
 func faultFigures(faults []loadgen.FaultResult) (list []LoadFigure) {
-	faults = slices.DeleteFunc(slices.Clone(faults), func(f loadgen.FaultResult) bool { return f.Undo || !f.Ran })
-	add := func(name, title string, of func(*loadgen.FaultResult) *time.Duration) {
-		var worst time.Duration
-		for i := range faults {
-			if of(&faults[i]) == nil {
+	ran := slices.DeleteFunc(slices.Clone(faults), func(f loadgen.FaultResult) bool { return f.Undo || !f.Ran })
+	add := func(name, title string, of func(*loadgen.FaultResult) (_ *time.Duration, cutOff bool)) {
+		figure := LoadFigure{Unit: record.Unit{Name: name, Unit: "ns", Better: "lower"}, Group: GroupFaults, Title: title}
+		for i := range ran {
+			value, cutOff := of(&ran[i])
+			if value == nil {
 				return
 			}
-			worst = max(worst, *of(&faults[i]))
+			figure.Value = max(figure.Value, float64(*value))
+			if cutOff {
+				figure.Doubt = "the outage had not ended when the load did"
+			}
 		}
-		if len(faults) > 0 {
-			list = append(list, LoadFigure{record.Unit{Name: name, Unit: "ns", Better: "lower"}, GroupFaults, title,
-				float64(worst)})
+		if len(ran) > 0 {
+			list = append(list, figure)
 		}
 	}
-	add("outage", "longest outage", func(f *loadgen.FaultResult) *time.Duration { return f.Outage })
-	add("recovery", "longest recovery", func(f *loadgen.FaultResult) *time.Duration { return f.Recovery })
+	add("outage", "longest outage",
+		func(f *loadgen.FaultResult) (*time.Duration, bool) { return f.Outage, f.OutageCutOff })
+	add("client-outage", "longest outage for the clients",
+		func(f *loadgen.FaultResult) (*time.Duration, bool) { return f.ClientOutage, f.ClientOutageCutOff })
+	add("recovery", "longest recovery", func(f *loadgen.FaultResult) (*time.Duration, bool) { return f.Recovery, false })
+	add("in-sync", "longest time until all replicas were in sync",
+		func(f *loadgen.FaultResult) (*time.Duration, bool) { return f.InSync, false })
 	return list
 }
 
@@ -97,7 +140,8 @@ func consumerFigures(c *loadgen.Consumption) (list []LoadFigure) {
 		return nil
 	}
 	add := func(name, unit, better, title string, v float64) {
-		list = append(list, LoadFigure{record.Unit{Name: name, Unit: unit, Better: better}, GroupConsumers, title, v})
+		list = append(list, LoadFigure{Unit: record.Unit{Name: name, Unit: unit, Better: better}, Group: GroupConsumers,
+			Title: title, Value: v})
 	}
 	add("lag", "records", "lower", "highest lag", float64(c.LagMax))
 	if c.Groups > 0 {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"dyno/bench/record"
+	"dyno/internal/setting"
 	"dyno/loadgen"
 )
 
@@ -89,6 +90,9 @@ func parseLimit(text string) (Limit, error) {
 	l, upper := Limit{Text: text, Figure: name}, slices.Contains(upperBounds, operator)
 	digits, percent := strings.CutSuffix(value, "%")
 	number, err := strconv.ParseFloat(digits, 64)
+	if count, ok := setting.ParseCount(digits); ok {
+		number, err = float64(count), nil
+	}
 	if l.Limit = number; percent {
 		l.Limit /= 100
 	}
@@ -107,9 +111,9 @@ func parseLimit(text string) (Limit, error) {
 			percent && (l.Limit > 1 || name == "lag") || !percent && number != math.Floor(number) {
 			return l, fmt.Errorf("want the highest number of records, such as %s=0", name)
 		}
-	case "outage", "recovery":
-		d, err := time.ParseDuration(value)
-		if l.Limit = float64(d); err != nil || d < 0 || !upper {
+	case "outage", "client-outage", "recovery", "in-sync":
+		d, ok := setting.ParseDuration(value)
+		if l.Limit = float64(d); !ok || d < 0 || !upper {
 			return l, fmt.Errorf("want the longest time, such as %s=10s", name)
 		}
 	default:
@@ -117,7 +121,7 @@ func parseLimit(text string) (Limit, error) {
 		quantile, atMost, err := ParseQuantileLimit(rest)
 		if err != nil {
 			return l, fmt.Errorf("%w; other limits are e2e-QUANTILE, rate, errors, lost, duplicated, reordered, lag, "+
-				"outage and recovery", err)
+				"outage, client-outage, recovery and in-sync", err)
 		}
 		if l.Figure, l.Limit = "response_"+quantile, float64(atMost); e2e {
 			l.Figure = "e2e_" + quantile
@@ -129,13 +133,13 @@ func parseLimit(text string) (Limit, error) {
 // unmeasurable says why a load with the given configuration cannot measure the limit's figure, or returns "".
 func (l *Limit) unmeasurable(cfg *loadgen.Config) string {
 	kind, _, _ := strings.Cut(l.Figure, "_")
-	ofFaults := kind == "outage" || kind == "recovery"
+	ofFaults := slices.Contains([]string{"outage", "client-outage", "recovery", "in-sync"}, kind)
 	switch {
 	case cfg.FromStart:
 		return "--read only measures the rate of reading"
-	case cfg.ConsumeOnly && kind != "e2e" && kind != "lag" && kind != "recovery":
+	case cfg.ConsumeOnly && kind != "e2e" && kind != "lag" && kind != "recovery" && kind != "in-sync":
 		return "the load has no producers"
-	case (kind == "response" || ofFaults) && cfg.Acks == loadgen.AcksNone:
+	case (kind == "response" || ofFaults && kind != "in-sync") && cfg.Acks == loadgen.AcksNone:
 		return "with --acks 0, brokers send no responses"
 	case ofFaults && len(cfg.Faults) == 0:
 		return "the load has no fault; add --at"
@@ -159,13 +163,6 @@ type JudgedLimit struct {
 
 func (l Limit) judge(r *loadgen.Result) JudgedLimit {
 	judged := l.compare(r)
-	// A record without a response is later than any limit, whatever lower bound the histogram holds for it.
-	kind, quantile, _ := strings.Cut(l.Figure, "_")
-	if never, due := r.Detail.Censored, dueRecords(r); judged.Met && (kind == "response" || kind == "e2e") &&
-		float64(never) > (1-percentileOf(quantile)/100)*float64(due) {
-		judged.Met = false
-		judged.Found = fmt.Sprintf("%d of %d records were never acknowledged", never, due)
-	}
 	if why := r.Detail.Stopped; strings.HasPrefix(why, stoppedBy(l)) {
 		judged.Met, judged.Found = false, judged.Found+"; the load was stopped, because "+why
 	}
@@ -177,8 +174,8 @@ func (l Limit) compare(r *loadgen.Result) JudgedLimit {
 	name, share := strings.CutSuffix(l.Figure, shareSuffix)
 	f, measured := FindFigure(LoadFigures(r), name)
 	if ns, further := r.Detail.Percentiles[name]; further {
-		f, measured = LoadFigure{record.Unit{Unit: "ns"}, GroupLatency,
-			strings.NewReplacer("e2e_", "end-to-end ", "_", " ").Replace(name), float64(ns)}, true
+		f, measured = LoadFigure{Unit: record.Unit{Unit: "ns"}, Group: GroupLatency, Value: float64(ns),
+			Title: strings.NewReplacer("e2e_", "end-to-end ", "_", " ").Replace(name), Doubt: doubt(r, name)}, true
 	}
 	switch {
 	case measured:
@@ -188,6 +185,8 @@ func (l Limit) compare(r *loadgen.Result) JudgedLimit {
 		return JudgedLimit{Limit: l, Found: "not measured, because the consumers did not receive every record"}
 	case name == "recovery" && len(r.Detail.Faults) > 0 && r.Detail.Faults[0].Ran:
 		return JudgedLimit{Limit: l, Found: "the load showed no recovery before it ended"}
+	case name == "in-sync" && notInSync(r) != "":
+		return JudgedLimit{Limit: l, Found: "not measured, because " + notInSync(r)}
 	default:
 		return JudgedLimit{Limit: l, Found: "not measured"}
 	}
@@ -196,9 +195,18 @@ func (l Limit) compare(r *loadgen.Result) JudgedLimit {
 		f.Value /= float64(max(r.Sent, 1))
 		found += fmt.Sprintf(", or %.3g %%", 100*f.Value)
 	}
-	met := f.Value <= l.Limit
-	if f.Better == "higher" {
-		met = f.Value >= l.Limit
+	if f.Doubt != "" {
+		found += ", but " + f.Doubt
 	}
-	return JudgedLimit{Limit: l, Value: &f.Value, Met: met, Found: found}
+	return JudgedLimit{Limit: l, Value: &f.Value, Met: f.meets(l.Limit), Found: found}
+}
+
+// notInSync says why a fault has no time until all replicas were in sync, or returns "".
+func notInSync(r *loadgen.Result) string {
+	for _, f := range r.Detail.Faults {
+		if f.NotInSync != "" {
+			return f.NotInSync
+		}
+	}
+	return ""
 }

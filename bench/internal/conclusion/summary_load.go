@@ -52,6 +52,9 @@ func LoadAnswer(r *loadgen.Result, o *LoadOutcome) Answer {
 			about = fmt.Sprint("recovered within ", recovery)
 		}
 		value, unit, _ := strings.Cut(outage.String(), " ")
+		if outage.Doubt != "" {
+			value = "over " + value
+		}
 		a.Figures = append(a.Figures, Headline{Value: value, Unit: unit, About: outage.Title + "; " + about})
 	}
 	if missed := o.Missed(); missed != "" && verdict.ExitCode != exitMissed {
@@ -100,7 +103,11 @@ func (o *LoadOutcome) safety(r *loadgen.Result) Judgement {
 // loadCautions returns the sentences that a reader needs to interpret the figures of a load.
 func loadCautions(r *loadgen.Result) (list []string) {
 	if r.Saturated != loadgen.BottleneckNone && r.Saturated != "" {
-		list = append(list, fmt.Sprintf("The %s was the bottleneck (%s).", r.Saturated, r.Detail.Why))
+		verb := "was"
+		if r.Saturated == loadgen.BottleneckConsumers {
+			verb = "were"
+		}
+		list = append(list, fmt.Sprintf("The %s %s the bottleneck (%s).", r.Saturated, verb, r.Detail.Why))
 	}
 	for _, note := range r.Detail.Notes {
 		list = append(list, sentence(note))

@@ -118,6 +118,7 @@ func loadTimeline(loads []*loadDir) *draw.Timeline {
 		}
 		t.Lanes = append(t.Lanes, drawn)
 	}
+	t.Panels = append(t.Panels, l.replicaPanels(end)...)
 	t.Markers = l.markers(end)
 	t.X, t.Text = clockAxis(end, l.Detail.Begun), l.timelineText(len(loads) > 1)
 	return t

@@ -67,7 +67,7 @@ func Arm(command string, timeout time.Duration) (*Armed, error) {
 	return start(trigger, command, timeout)
 }
 
-func start(script, command string, timeout time.Duration) (*Armed, error) {
+func start(script, command string, timeout time.Duration, variables ...string) (*Armed, error) {
 	output, input, err := startRelay()
 	if err != nil {
 		return nil, fmt.Errorf("failed to start a shell: %w", err)
@@ -75,6 +75,7 @@ func start(script, command string, timeout time.Duration) (*Armed, error) {
 	defer input.Close()
 	a := &Armed{cmd: detached(script, "sh", command), output: output, tethered: script == tether, timeout: timeout}
 	a.cmd.Stdout, a.cmd.Stderr = input, input
+	a.cmd.Env = append(os.Environ(), variables...)
 	from, to, err := os.Pipe()
 	if err == nil {
 		defer from.Close()
@@ -89,9 +90,10 @@ func start(script, command string, timeout time.Duration) (*Armed, error) {
 	return a, nil
 }
 
-// Run runs a command at once; see Armed.Run. The command is stopped if this process is killed meanwhile.
-func Run(ctx context.Context, command string, timeout time.Duration) (output string, _ error) {
-	a, err := start(tether, command, timeout)
+// Run runs a command at once; see Armed.Run. The command is stopped if this process is killed meanwhile. The
+// variables, each of the form NAME=VALUE, are added to its environment.
+func Run(ctx context.Context, command string, timeout time.Duration, variables ...string) (output string, _ error) {
+	a, err := start(tether, command, timeout, variables...)
 	if err != nil {
 		return "", err
 	}

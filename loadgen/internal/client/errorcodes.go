@@ -14,7 +14,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kbin"
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"dyno/internal/dialer"
@@ -24,9 +23,9 @@ import (
 // franz-go has no hook for the errors that it retries. The Witness therefore reads the error codes from the responses
 // themselves, on their way from the connection to the client.
 
-// Dialer returns the client option that makes the Witness see every response. The TLS configuration may be nil.
-func (w *Witness) Dialer(dial dialer.Func, secure *tls.Config, timeout time.Duration) kgo.Opt {
-	return kgo.Dialer(func(ctx context.Context, network, address string) (net.Conn, error) {
+// Dialer returns a dialer on whose connections the Witness sees every response. The TLS configuration may be nil.
+func (w *Witness) Dialer(dial dialer.Func, secure *tls.Config, timeout time.Duration) dialer.Func {
+	return func(ctx context.Context, network, address string) (net.Conn, error) {
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
 		conn, err := dial(ctx, network, address)
@@ -39,7 +38,7 @@ func (w *Witness) Dialer(dial dialer.Func, secure *tls.Config, timeout time.Dura
 		t := &tap{Conn: conn, witness: w}
 		t.broker.Store(timeline.NoBroker)
 		return t, nil
-	})
+	}
 }
 
 func handshake(ctx context.Context, conn net.Conn, address string, config *tls.Config) (net.Conn, error) {

@@ -40,6 +40,9 @@ func (w *Witness) Begin() { w.loading.Store(true) }
 
 // OnBrokerConnect records the error if a connection failed during the dial, the TLS handshake or authentication.
 func (w *Witness) OnBrokerConnect(b kgo.BrokerMetadata, _ time.Duration, conn net.Conn, err error) {
+	if guarded, ok := conn.(*guardedConn); ok {
+		conn = guarded.Conn
+	}
 	if t, ok := conn.(*tap); ok {
 		t.broker.Store(max(b.NodeID, timeline.NoBroker))
 	}

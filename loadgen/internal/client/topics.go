@@ -62,6 +62,7 @@ type Topic struct {
 type State struct {
 	ID       [16]byte  // zero before Kafka 2.8
 	Copies   [][]int32 // the brokers that have a replica of each partition
+	InSync   [][]int32 // the brokers that have an in-sync replica of each partition
 	Leaders  []int32   // the leader of each partition; -1 if it has none
 	Epochs   []int32   // the leader epoch of each partition
 	Replicas int       // the smallest replica count of any partition
@@ -70,6 +71,14 @@ type State struct {
 	Unreadable bool
 
 	err error // why the topic cannot be used yet
+}
+
+// Refusal returns the error with which the broker has refused to describe the topic, or nil.
+func (s *State) Refusal() error {
+	if len(s.Leaders) > 0 {
+		return nil
+	}
+	return s.err
 }
 
 // Usable reports whether the topic exists and all its partitions have leaders.
@@ -112,6 +121,22 @@ func (t *Topics) Made() (names []string) {
 		}
 	}
 	return names
+}
+
+// States returns the state of each topic, as of the last call of Create or Await.
+func (t *Topics) States() (states []State) {
+	for _, topic := range t.List {
+		states = append(states, topic.State)
+	}
+	return states
+}
+
+// HolderAddresses returns the addresses of the live brokers that have replicas of the topics.
+func (t *Topics) HolderAddresses() (addresses []string) {
+	for _, broker := range liveHolders(t.Brokers, t.States()) {
+		addresses = append(addresses, t.Brokers[broker])
+	}
+	return addresses
 }
 
 // ErrNoTopic is wrapped by the error of Await for a missing topic.
@@ -175,7 +200,7 @@ func (t *Topics) await(ctx context.Context, enough func(error) bool) (name strin
 
 // refresh updates the states in t.List. It returns the first topic that cannot be used yet, and the reason.
 func (t *Topics) refresh(ctx context.Context) (name string, err error) {
-	brokers, states, err := t.describe(ctx, &t.Cluster)
+	brokers, states, err := t.describe(ctx, t.cl, &t.Cluster)
 	if err != nil {
 		return t.List[0].Name, err
 	}
@@ -194,17 +219,13 @@ func (t *Topics) refresh(ctx context.Context) (name string, err error) {
 	return name, err
 }
 
-// Describe returns the cluster's brokers, and the current state of each topic. It changes nothing in t.
-func (t *Topics) Describe(ctx context.Context) (brokers map[int32]string, states []State, err error) {
-	return t.describe(ctx, nil)
-}
-
-// describe implements Describe. Unless cluster is nil, it stores the id of the cluster there, and also asks for the
-// user's rights on each topic.
-func (t *Topics) describe(ctx context.Context, cluster *string) (brokers map[int32]string, states []State, err error) {
+// describe returns the cluster's brokers, and the current state of each topic. Unless cluster is nil, it stores the id
+// of the cluster there, and also asks for the user's rights on each topic.
+func (t *Topics) describe(ctx context.Context, to kmsg.Requestor, cluster *string) (brokers map[int32]string,
+	states []State, err error) {
 	for page := range paging.Split(t.List, func(topic Topic) int { return len(topic.Name) }) {
 		var some []State
-		if brokers, some, err = t.describePage(ctx, page, cluster); err != nil {
+		if brokers, some, err = describePage(ctx, to, page, cluster); err != nil {
 			return nil, nil, err
 		}
 		states = append(states, some...)
@@ -213,7 +234,7 @@ func (t *Topics) describe(ctx context.Context, cluster *string) (brokers map[int
 }
 
 // describePage describes some topics with one request.
-func (t *Topics) describePage(ctx context.Context, page []Topic, cluster *string) (brokers map[int32]string,
+func describePage(ctx context.Context, to kmsg.Requestor, page []Topic, cluster *string) (brokers map[int32]string,
 	states []State, err error) {
 	req, position := kmsg.NewPtrMetadataRequest(), map[string]int{}
 	req.AllowAutoTopicCreation, req.IncludeTopicAuthorizedOperations = false, cluster != nil
@@ -222,7 +243,7 @@ func (t *Topics) describePage(ctx context.Context, page []Topic, cluster *string
 		topic.Topic, position[page[i].Name] = &page[i].Name, i
 		req.Topics, states = append(req.Topics, topic), append(states, State{err: kerr.UnknownTopicOrPartition})
 	}
-	resp, err := req.RequestWith(ctx, t.cl)
+	resp, err := req.RequestWith(ctx, to)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -246,14 +267,14 @@ func (t *Topics) describePage(ctx context.Context, page []Topic, cluster *string
 func stateOf(topic *kmsg.MetadataResponseTopic) State {
 	n := len(topic.Partitions)
 	s := State{ID: topic.TopicID, Leaders: slices.Repeat([]int32{-1}, n), Epochs: make([]int32, n),
-		Copies: make([][]int32, n)}
+		Copies: make([][]int32, n), InSync: make([][]int32, n)}
 	// A broker that reports rights includes Describe, or it would have refused the request.
 	may := func(op kmsg.ACLOperation) bool { return topic.AuthorizedOperations>>op&1 == 1 }
 	s.Unreadable = may(kmsg.ACLOperationDescribe) && !may(kmsg.ACLOperationRead)
 	for i, p := range topic.Partitions {
 		if p.Partition >= 0 && int(p.Partition) < n {
 			s.Leaders[p.Partition], s.Epochs[p.Partition] = max(p.Leader, -1), p.LeaderEpoch
-			s.Copies[p.Partition] = p.Replicas
+			s.Copies[p.Partition], s.InSync[p.Partition] = p.Replicas, p.ISR
 		}
 		if i == 0 || len(p.Replicas) < s.Replicas {
 			s.Replicas = len(p.Replicas)

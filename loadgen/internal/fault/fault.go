@@ -6,7 +6,9 @@ package fault
 
 import (
 	"context"
+	"fmt"
 	"sort"
+	"strings"
 	"time"
 )
 
@@ -14,23 +16,37 @@ import (
 type Command struct {
 	At   time.Duration // since the start of the warm-up; ignored for an undo command
 	Text string        // describes the command in the result
+	// AfterSync makes At count from when all earlier commands have ended, and all replicas are in sync again.
+	AfterSync bool
 	// Run performs the action, and returns its last output. It must return soon after ctx has ended.
 	Run func(ctx context.Context) (output string, err error)
 }
 
 // Result describes a command and its effect. A nil figure was not measured.
 type Result struct {
-	Command string        `json:"command"`
-	Undo    bool          `json:"undo,omitempty"` // an undo command has no effect that is measured
-	At      time.Duration `json:"at_ns"`
-	Ran     bool          `json:"ran"` // false if the load ended first
-	Took    time.Duration `json:"took_ns"`
-	Failure string        `json:"failure,omitempty"`
-	Stopped bool          `json:"stopped,omitempty"` // the failure is that the load ended first
-	Output  string        `json:"output,omitempty"`  // the end of the output
+	Command   string        `json:"command"`
+	Undo      bool          `json:"undo,omitempty"` // an undo command has no effect that is measured
+	At        time.Duration `json:"at_ns"`
+	AfterSync bool          `json:"after_sync,omitempty"` // unless the command ran, At is only its pause
+	Ran       bool          `json:"ran"`                  // false if the load ended first
+	Took      time.Duration `json:"took_ns"`
+	Failure   string        `json:"failure,omitempty"`
+	Stopped   bool          `json:"stopped,omitempty"` // the failure is that the load ended first
+	Output    string        `json:"output,omitempty"`  // the end of the output
+	Roles     []string      `json:"roles,omitempty"`   // the variables of Roles that the command uses, as NAME=VALUE
 
-	// Outage is the longest time for which a partition acknowledged nothing while a record was waiting.
-	Outage *time.Duration `json:"outage_ns"`
+	// ClientOutage is the longest time for which a partition acknowledged nothing while a record was waiting. Outage is
+	// the same without the time in which the partition had a new leader that the client had not tried yet.
+	Outage       *time.Duration `json:"outage_ns"`
+	ClientOutage *time.Duration `json:"client_outage_ns"`
+	// ClientDelay names the client's setting that explains a difference between the two.
+	ClientDelay string `json:"client_delay,omitempty"`
+	// OutageCutOff and ClientOutageCutOff mean that an outage lasted until the load ended, so it is a lower bound.
+	OutageCutOff       bool `json:"outage_cut_off,omitempty"`
+	ClientOutageCutOff bool `json:"client_outage_cut_off,omitempty"`
+	// InSync is the time from the command until all replicas were in sync. If it is nil, NotInSync may say why.
+	InSync    *time.Duration `json:"in_sync_ns"`
+	NotInSync string         `json:"not_in_sync,omitempty"`
 	// Before is the p99 of the response time in up to 30 undisturbed seconds before the command. During is the p99
 	// from the command until the recovery.
 	Before *time.Duration `json:"p99_before_ns"`
@@ -42,7 +58,22 @@ type Result struct {
 	Duplicated *int64         `json:"duplicated"`
 }
 
-// Times holds the times of the commands in ascending order.
+// Remarks returns the statements that a reader needs beside the figures.
+func (r Result) Remarks() (list []string) {
+	if len(r.Roles) > 0 {
+		list = append(list, "the command had "+strings.Join(r.Roles, " and "))
+	}
+	if r.ClientDelay != "" && r.Outage != nil && r.ClientOutage != nil {
+		list = append(list, fmt.Sprintf("the clients waited %.1f s longer than necessary, because of %s",
+			(*r.ClientOutage-*r.Outage).Seconds(), r.ClientDelay))
+	}
+	if r.NotInSync != "" {
+		list = append(list, "the time until all replicas were in sync is not known, because "+r.NotInSync)
+	}
+	return list
+}
+
+// Times holds the times of the commands in ascending order. A command that has no time yet has math.MaxInt64.
 type Times []int64
 
 // period returns the last command whose period has begun at a time, or the first command. A period begins up to the

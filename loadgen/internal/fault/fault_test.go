@@ -11,6 +11,7 @@ import (
 	hdr "github.com/HdrHistogram/hdrhistogram-go"
 	"go.uber.org/goleak"
 
+	"dyno/internal/sleep"
 	"dyno/loadgen/internal/fault"
 )
 
@@ -20,16 +21,17 @@ const ms, second = int64(time.Millisecond), int64(time.Second)
 
 // measure plays 40 s of a partition that gets a record every 10 ms. The callback returns when a record completes.
 func measure(commands fault.Times, completes func(sent int64) int64) []fault.Result {
-	m, results := fault.NewMeter(commands), make([]fault.Result, len(commands))
+	m, results := fault.NewMeter(len(commands), func(int32) int64 { return 0 }), make([]fault.Result, len(commands))
 	var p fault.Partition
 	next, done := 10*ms, int64(0)
 	for from := int64(0); from < 40*second; from += second {
-		sec := &fault.Second{Span: fault.Span{From: from, To: from + second}, Sending: true,
+		sec := &fault.Second{Span: fault.Span{From: from, To: from + second}, Sending: true, Commands: commands,
 			Response: hdr.New(1000, 600*second, 3), E2E: hdr.New(1000, 600*second, 3),
 			Busy: make([]bool, len(commands))}
 		for ; max(done, completes(next)) < sec.To; next += 10 * ms {
 			done = max(done, completes(next))
-			p.Note(&sec.Signs, commands, next, next, done, true)
+			outcome := fault.Outcome{Intended: next, Ready: next, At: done, Acked: true}
+			p.Note(&sec.Signs, commands, outcome, func() int64 { return 0 })
 			_ = sec.Response.RecordValue(done - next)
 		}
 		sec.Waiting = time.Duration(max(0, sec.To-next))
@@ -105,7 +107,7 @@ func TestRunner(t *testing.T) {
 		}
 		r := fault.NewRunner([]fault.Command{{At: time.Second, Run: fails}, {At: 2 * time.Second, Run: hangs},
 			{At: time.Hour, Run: fails}}, []fault.Command{{Run: undo}})
-		r.Start(func() time.Duration { return time.Since(begun) })
+		r.Start(&load{begun: begun})
 		<-time.After(5 * time.Second)
 		r.Finish()
 		got := r.Finish()
@@ -115,3 +117,15 @@ func TestRunner(t *testing.T) {
 		}
 	})
 }
+
+// load is a fault.Load whose replicas are in sync from a time on.
+type load struct {
+	begun    time.Time
+	inSyncAt time.Duration
+}
+
+func (l *load) Elapsed() time.Duration            { return time.Since(l.begun) }
+func (l *load) Roles(context.Context) fault.Roles { return nil }
+func (l *load) Schedule(int, time.Duration)       {}
+
+func (l *load) AwaitSync(ctx context.Context) bool { return sleep.For(ctx, l.inSyncAt-l.Elapsed()) }

@@ -22,7 +22,9 @@ const (
 type Second struct {
 	Span
 	Signs
+	Commands      Times
 	Sending       bool           // the load ran for the whole second
+	Ended         int64          // when the load stopped sending, unless Sending is set
 	Response, E2E *hdr.Histogram // of the records that completed
 	// Waiting is the age of the oldest record without an outcome, and Unread is the age of the oldest unread record.
 	Waiting, Unread time.Duration
@@ -31,6 +33,7 @@ type Second struct {
 
 // Meter measures the effect of each command. One goroutine owns it.
 type Meter struct {
+	handedOver    func(partition int32) int64
 	commands      Times
 	effects       []effect
 	response, e2e baseline
@@ -42,12 +45,16 @@ type baseline struct{ older, newer *hdr.Histogram }
 
 func newHistogram() *hdr.Histogram { return hdr.New(1_000, int64(10*time.Minute), 3) }
 
-// limit returns the p99 and the highest p99 that is normal. The p99 is nil if nothing was measured.
-func (b *baseline) limit() (*time.Duration, time.Duration) {
+func (b *baseline) all() *hdr.Histogram {
 	all := newHistogram()
 	all.Merge(b.older)
 	all.Merge(b.newer)
-	if before := p99(all); before != nil {
+	return all
+}
+
+// limit returns the p99 and the highest p99 that is normal. The p99 is nil if nothing was measured.
+func (b *baseline) limit() (*time.Duration, time.Duration) {
+	if before := p99(b.all()); before != nil {
 		return before, 2**before + margin
 	}
 	return nil, severe
@@ -67,34 +74,84 @@ type effect struct {
 	before, during  *time.Duration
 	limit, e2eLimit time.Duration
 	// disturbed holds the response times up to the last disturbed second, and since holds the later ones.
-	disturbed, since *hdr.Histogram
-	outage           time.Duration
-	until            int64 // the end of the last disturbance; 0 if there was none
-	recovered        bool  // a whole normal second has followed
-	calm             int   // normal seconds since the last disturbance and the end of the command
+	disturbed, since     *hdr.Histogram
+	outage, clientOutage longest
+	until                int64 // the end of the last disturbance; 0 if there was none
+	recovered            bool  // a whole normal second has followed
+	calm                 int   // normal seconds since the last disturbance and the end of the command
 }
 
-// NewMeter returns a Meter for commands at the given times.
-func NewMeter(commands Times) *Meter {
-	return &Meter{commands: commands, effects: make([]effect, len(commands)),
+// longest is the longest outage so far.
+type longest struct {
+	length time.Duration
+	cutOff bool // an unusual outage lasted until the load stopped sending
+	// failing means that an outage has ended with a failure, and no second without a failure has followed.
+	failing bool
+}
+
+func (l *longest) note(span Span, hasFailed bool, sec *Second, usual time.Duration) {
+	l.length = max(l.length, span.length())
+	l.failing = l.failing || hasFailed
+	l.cutOff = l.cutOff || !sec.Sending && span.To >= sec.Ended && span.length() > usual
+}
+
+// NewMeter returns a Meter for a number of commands. The callback returns when a partition last got a new leader, or 0.
+func NewMeter(commands int, handedOver func(partition int32) int64) *Meter {
+	return &Meter{handedOver: handedOver, effects: make([]effect, commands),
 		response: baseline{newHistogram(), newHistogram()}, e2e: baseline{newHistogram(), newHistogram()}}
+}
+
+// noteOutages adds the outages of a command to its effect, and returns the longest that the clients have had.
+func (m *Meter) noteOutages(e *effect, sec *Second, command int) (worst Span) {
+	if len(sec.Responses) > 0 && sec.Responses.lastAbove(failed-1) == 0 {
+		e.outage.failing, e.clientOutage.failing = false, false
+	}
+	for key, o := range sec.Outages {
+		if key.Command != command {
+			continue
+		}
+		atCluster := o.Span
+		if key.Partition >= 0 {
+			atCluster = o.atCluster(m.handedOver(key.Partition))
+		}
+		e.outage.note(atCluster, o.Failed, sec, e.limit)
+		e.clientOutage.note(o.Span, o.Failed, sec, e.limit)
+		if o.length() > worst.length() {
+			worst = o.Span
+		}
+	}
+	return worst
+}
+
+// isQuiet reports whether a second can belong to the baseline. A record that waits much longer than the records before
+// it shows a stall, whereas a load may always be slow, for example because of a linger.
+func (m *Meter) isQuiet(sec *Second) bool {
+	if sec.Waiting < severe {
+		return true
+	}
+	if usual := p99(m.response.all()); usual != nil {
+		return sec.Waiting < 2**usual+margin
+	}
+	return sec.Response.TotalCount() > 0 && sec.Waiting < 2*time.Duration(sec.Response.Max())
 }
 
 // Add takes the next second.
 func (m *Meter) Add(sec *Second) {
-	quiet := sec.Waiting < severe
+	m.commands = sec.Commands
+	quiet := m.isQuiet(sec)
 	for i, at := range m.commands {
 		if at >= sec.To-sliceLength { // A second that has only just begun to see the command belongs to the baseline.
 			break
 		}
-		e, outage := &m.effects[i], sec.Outages[m.commands.period(at, 0)]
+		e := &m.effects[i]
 		if !e.begun {
 			e.begun, e.observed, e.disturbed, e.since = true, true, newHistogram(), newHistogram()
 			e.before, e.limit = m.response.limit()
 			_, e.e2eLimit = m.e2e.limit()
 		}
 		superseded := m.commands[m.commands.period(sec.To-1, 0)] > at
-		e.outage, e.tried = max(e.outage, outage.length()), e.tried || len(sec.Responses) > 0
+		outage := m.noteOutages(e, sec, m.commands.period(at, 0))
+		e.tried = e.tried || len(sec.Responses) > 0
 		if outage.length() >= max(severe, e.limit) || !superseded && e.severeOtherwise(sec, at) {
 			e.observed = true
 		} else if superseded && e.recovered {
@@ -166,7 +223,8 @@ func (m *Meter) Fill(results []Result, responses bool) {
 			continue
 		}
 		if r.Before, r.During = e.before, e.during; responses && e.tried {
-			r.Outage = &e.outage
+			r.Outage, r.OutageCutOff = &e.outage.length, e.outage.cutOff || e.outage.failing
+			r.ClientOutage, r.ClientOutageCutOff = &e.clientOutage.length, e.clientOutage.cutOff || e.clientOutage.failing
 		}
 		if e.recovered {
 			r.Recovery = new(time.Duration(max(0, e.until-m.commands[i])))

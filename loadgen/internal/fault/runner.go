@@ -9,10 +9,25 @@ import (
 	"dyno/internal/sleep"
 )
 
+// Load is what a Runner needs from the load that its commands disturb.
+type Load interface {
+	// Elapsed returns the time since the start of the load.
+	Elapsed() time.Duration
+	// AwaitSync waits until the brokers have confirmed that all replicas are in sync. It returns false if ctx ends.
+	AwaitSync(ctx context.Context) bool
+	// Roles returns the environment that names brokers by their present roles. It must return when ctx ends.
+	Roles(ctx context.Context) Roles
+	// Schedule announces the time of a command with AfterSync, before the command runs.
+	Schedule(command int, at time.Duration)
+}
+
+// rolesTime is how long before its time a command asks for the roles of the brokers.
+const rolesTime = 500 * time.Millisecond
+
 // Runner runs each command at its time. It owns one goroutine for each command, for which Finish waits.
 type Runner struct {
 	commands, undo []Command
-	now            func() time.Duration // since the start of the load; nil before Start
+	load           Load // nil before Start
 	cancel         context.CancelFunc
 	running        sync.WaitGroup
 	finish         sync.Once
@@ -22,11 +37,11 @@ type Runner struct {
 	busy    []bool   // guarded by mu
 }
 
-// NewRunner returns a Runner for commands in the order of their times.
+// NewRunner returns a Runner for commands in the order of their times. The commands with AfterSync come last.
 func NewRunner(commands, undo []Command) *Runner {
 	r := &Runner{commands: commands, undo: undo, busy: make([]bool, len(commands)+len(undo))}
 	for _, c := range commands {
-		r.results = append(r.results, Result{Command: c.Text, At: c.At})
+		r.results = append(r.results, Result{Command: c.Text, At: c.At, AfterSync: c.AfterSync})
 	}
 	for _, c := range undo {
 		r.results = append(r.results, Result{Command: c.Text, Undo: true})
@@ -34,25 +49,66 @@ func NewRunner(commands, undo []Command) *Runner {
 	return r
 }
 
-// Start schedules the commands. The argument returns the time since the start of the load.
-func (r *Runner) Start(now func() time.Duration) {
+// Start schedules the commands.
+func (r *Runner) Start(load Load) {
 	ctx, cancel := context.WithCancel(context.Background())
-	r.now, r.cancel = now, cancel
-	for i, c := range r.commands {
-		r.running.Go(func() {
-			if sleep.For(ctx, c.At-now()) {
-				r.run(ctx, i, c)
+	r.load, r.cancel = load, cancel
+	r.running.Go(func() {
+		var timed sync.WaitGroup
+		for i, c := range r.commands {
+			if !c.AfterSync {
+				timed.Go(func() { r.runAt(ctx, i, c.At) })
 			}
-		})
+		}
+		timed.Wait()
+		r.runAfterSync(ctx)
+	})
+}
+
+// runAfterSync runs the commands with AfterSync in turn. It stops once any command has failed, because the next
+// command could then take down a second replica.
+func (r *Runner) runAfterSync(ctx context.Context) {
+	for i, c := range r.commands {
+		if !c.AfterSync {
+			continue
+		}
+		if r.anyFailed() || !r.load.AwaitSync(ctx) {
+			return
+		}
+		// The replicas can fall behind again during the pause.
+		if c.At > 0 && !(sleep.For(ctx, c.At) && r.load.AwaitSync(ctx)) {
+			return
+		}
+		at := r.load.Elapsed() + rolesTime
+		r.load.Schedule(i, at)
+		r.runAt(ctx, i, at)
 	}
 }
 
-func (r *Runner) run(ctx context.Context, i int, c Command) {
+func (r *Runner) anyFailed() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.ContainsFunc(r.results, func(result Result) bool { return result.Failure != "" })
+}
+
+func (r *Runner) runAt(ctx context.Context, i int, at time.Duration) {
+	if !sleep.For(ctx, at-rolesTime-r.load.Elapsed()) {
+		return
+	}
+	asking, cancel := context.WithTimeout(ctx, rolesTime)
+	roles := r.load.Roles(asking)
+	cancel()
+	if sleep.For(ctx, at-r.load.Elapsed()) {
+		r.run(context.WithValue(ctx, rolesKey{}, roles), i, r.commands[i], at)
+	}
+}
+
+func (r *Runner) run(ctx context.Context, i int, c Command, at time.Duration) {
 	r.mu.Lock()
 	result := &r.results[i]
-	if result.Ran, r.busy[i] = true, true; result.Undo && r.now != nil {
-		result.At = r.now()
-	}
+	result.Ran, result.At = true, at
+	result.Roles = RolesOf(ctx).usedBy(c.Text)
+	r.busy[i] = true
 	r.mu.Unlock()
 	begun := time.Now()
 	output, err := c.Run(ctx)
@@ -82,7 +138,11 @@ func (r *Runner) Finish() []Result {
 		}
 		r.running.Wait()
 		for i, c := range r.undo {
-			r.run(context.Background(), len(r.commands)+i, c)
+			var at time.Duration
+			if r.load != nil {
+				at = r.load.Elapsed()
+			}
+			r.run(context.Background(), len(r.commands)+i, c, at)
 		}
 	})
 	return slices.Clone(r.results)

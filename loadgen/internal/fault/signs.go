@@ -12,11 +12,38 @@ func (s Span) length() time.Duration { return time.Duration(s.To - s.From) }
 
 // Signs holds what some clients have noticed in about one second.
 type Signs struct {
-	// Outages holds the longest outage that has ended, by the command in whose period it began.
-	Outages map[int]Span
+	// Outages holds the longest outage that has ended, by the command in whose period it began, and by the partition.
+	Outages map[OutageKey]Outage
 	// Responses and Reads hold the slowest response and the slowest end-to-end latency of each 20 ms. They date a
 	// recovery more precisely than the histogram of a second.
 	Responses, Reads Peaks
+}
+
+// OutageKey identifies the outages of which only the longest matters.
+type OutageKey struct {
+	Command   int
+	Partition int32 // the partition's index; -1 for all outages below briefOutage
+}
+
+// briefOutage is the length below which the partition of an outage does not matter, because the polls of the metadata
+// are further apart.
+const briefOutage = 100 * time.Millisecond
+
+// Outage is a time in which a partition acknowledged nothing while a record was waiting.
+type Outage struct {
+	Span
+	// Attempt is when the client sent the request that has ended the outage. It is 0 if that is not known.
+	Attempt int64
+	Failed  bool // the record has failed, so the outage has not ended
+}
+
+// atCluster returns the part of the outage that the client cannot have caused, given when the partition last got a
+// new leader. The time from then until the client tried that leader is the client's.
+func (o Outage) atCluster(handedOver int64) Span {
+	if o.Failed || handedOver <= o.From || handedOver >= o.Attempt {
+		return o.Span
+	}
+	return Span{o.From, o.To - (min(o.Attempt, o.To) - handedOver)}
 }
 
 // Peaks is a list of the slowest records of short slices of time.
@@ -56,17 +83,17 @@ func (p Peaks) lastAbove(limit time.Duration) (at int64) {
 // Add adds the signs of other clients.
 func (s *Signs) Add(o *Signs) {
 	s.Responses, s.Reads = append(s.Responses, o.Responses...), append(s.Reads, o.Reads...)
-	for command, outage := range o.Outages {
-		s.noteOutage(command, outage)
+	for key, outage := range o.Outages {
+		s.noteOutage(key, outage)
 	}
 }
 
-func (s *Signs) noteOutage(command int, outage Span) {
-	if outage.length() > s.Outages[command].length() {
+func (s *Signs) noteOutage(key OutageKey, outage Outage) {
+	if outage.length() > s.Outages[key].length() {
 		if s.Outages == nil {
-			s.Outages = map[int]Span{}
+			s.Outages = map[OutageKey]Outage{}
 		}
-		s.Outages[command] = outage
+		s.Outages[key] = outage
 	}
 }
 
@@ -79,22 +106,36 @@ type Partition struct {
 // inFlight is how long before a command an outage may begin, and still count for that command.
 const inFlight = 250 * time.Millisecond
 
-// Note adds the outcome of a record to the signs. The record was scheduled at intended, and could leave at ready.
-func (p *Partition) Note(s *Signs, commands Times, intended, ready, now int64, acked bool) {
+// Outcome describes a record that was acknowledged or has failed.
+type Outcome struct {
+	Partition int32 // its index
+	// The record was scheduled at Intended, could leave the client at Ready, and had its outcome at At.
+	Intended, Ready, At int64
+	Acked               bool
+}
+
+// Note adds an outcome to the signs. The callback returns Outage.Attempt, and is called only after a long wait.
+func (p *Partition) Note(s *Signs, commands Times, o Outcome, attempt func() int64) {
 	since := p.failing
-	if since == 0 || acked && ready > p.heard { // After the last failure, the partition may have been idle but well.
-		since = max(ready, p.heard)
+	if since == 0 || o.Acked && o.Ready > p.heard { // After the last failure, the partition may have been idle but well.
+		since = max(o.Ready, p.heard)
 	}
-	if p.heard = now; acked {
+	p.heard = o.At
+	if o.Acked {
 		p.failing = 0
-		s.Responses.Note(now, time.Duration(now-intended))
+		s.Responses.Note(o.At, time.Duration(o.At-o.Intended))
 	} else {
 		p.failing = since
-		s.Responses.Note(now, failed)
+		s.Responses.Note(o.At, failed)
 	}
 	// Most records follow each other too closely to be worth a search.
-	if now-since >= int64(time.Millisecond) && now > commands[0] {
-		command := commands.period(since, inFlight)
-		s.noteOutage(command, Span{max(since, commands[command]), now})
+	if o.At-since < int64(time.Millisecond) || o.At <= commands[0] {
+		return
 	}
+	key := OutageKey{Command: commands.period(since, inFlight), Partition: -1}
+	outage := Outage{Span: Span{max(since, commands[key.Command]), o.At}, Failed: !o.Acked}
+	if outage.length() >= briefOutage {
+		key.Partition, outage.Attempt = o.Partition, attempt()
+	}
+	s.noteOutage(key, outage)
 }

@@ -48,6 +48,10 @@ func readProperties(path string) (*properties, error) {
 			return nil, fmt.Errorf("%s: %w: want a text file", path, textfile.ErrEncoding)
 		}
 	}
+	return parseProperties(path, text)
+}
+
+func parseProperties(path, text string) (*properties, error) {
 	text = literalLine.ReplaceAllStringFunc(text, strings.NewReplacer(`\`, `\\`).Replace)
 	loader := javaprops.Loader{Encoding: javaprops.UTF8, DisableExpansion: true}
 	all, err := loader.LoadBytes([]byte(keylessLine.ReplaceAllString(text, "$1#") + "\n\n"))
@@ -135,16 +139,36 @@ var (
 	loginName   = regexp.MustCompile(`^(bootstrap\.servers|metadata\.broker\.list|(security|ssl|sasl|config)\..*)$`)
 )
 
-// OtherProperties returns the sorted names of the settings in a client.properties file that concern neither the
-// brokers' addresses nor the login.
-func OtherProperties(path string) ([]string, error) {
+// ParseProperties returns the settings in a text of Java properties, which is a part of the file at path.
+func ParseProperties(path, text string) (map[string]string, error) {
+	p, err := parseProperties(path, text)
+	if err != nil {
+		return nil, err
+	}
+	return p.settings(), nil
+}
+
+// OtherProperties returns the settings in a client.properties file that concern neither the brokers' addresses nor the
+// login.
+func OtherProperties(path string) (map[string]string, error) {
 	p, err := readProperties(path)
 	if err != nil {
 		return nil, err
 	}
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(p.values)), func(name string) bool {
-		return !settingName.MatchString(name) || loginName.MatchString(name)
-	}), nil
+	others := p.settings()
+	maps.DeleteFunc(others, func(name, _ string) bool { return loginName.MatchString(name) })
+	return others, nil
+}
+
+// settings returns the values of the keys that can be the names of settings. It resolves no placeholder.
+func (p *properties) settings() map[string]string {
+	settings := map[string]string{}
+	for name, value := range p.values {
+		if settingName.MatchString(name) {
+			settings[name] = strings.TrimSpace(value)
+		}
+	}
+	return settings
 }
 
 // tls returns the TLS settings. It opens no store and resolves no password, because flags may replace the stores.
