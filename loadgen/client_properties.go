@@ -80,7 +80,7 @@ func ApplyDriverFile(path string, cfg *Config, given func(flag string) bool) (un
 	}
 	for _, name := range slices.Sorted(maps.Keys(clients)) { // acks comes before the settings that depend on it
 		s := Settings(cfg).FindProperty(name)
-		if s == nil || !given(s.Name) && !cfg.try(s.Name, clients[name]) {
+		if s == nil || !Settings(cfg).Overridden(s.Name, given) && !cfg.try(s.Name, clients[name]) {
 			unused = append(unused, name)
 		}
 	}

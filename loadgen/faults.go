@@ -60,7 +60,8 @@ func (c *Config) validateFaults() error {
 		case c.UntilSteady:
 			return usage("until-steady could end the load before its commands: give --duration")
 		case f.AfterSync && (c.Faults[0].AfterSync || c.System != nil):
-			return usage("a command that waits for the replicas needs a Kafka cluster, and an earlier command with a time")
+			return usage("a command that waits for the replicas needs Kafka brokers, and an earlier command " +
+				"with a time")
 		case f.AfterSync:
 		case f.At < c.Warmup:
 			return usage("the command at %v falls into the warm-up, in which nothing is measured: times count from "+

@@ -32,9 +32,14 @@ type faultedLoad struct{ *session }
 
 func (s faultedLoad) Elapsed() time.Duration { return time.Duration(s.clk.now() - s.start) }
 
-func (s faultedLoad) AwaitSync(ctx context.Context) bool {
-	for since := s.clk.now(); sleep.For(ctx, watchEveryMin/2); {
-		if s.events.replicas.SafeSince(since) {
+// effectWait is how long a command may take to affect a replica after it has returned, as a graceful stop does.
+const effectWait = 30 * time.Second
+
+func (s faultedLoad) AwaitSync(ctx context.Context, previous time.Duration) bool {
+	tracker, since := s.events.replicas, s.clk.now()
+	for sleep.For(ctx, watchEveryMin/2) {
+		hasHadEffect := tracker.WasUnsafeSince(s.start + int64(previous))
+		if (hasHadEffect || s.clk.now()-since > int64(effectWait)) && tracker.SafeSince(since) {
 			return true
 		}
 	}
@@ -101,15 +106,22 @@ func (s *session) followReplicas() {
 		minInSync = append(minInSync, slices.Repeat([]int{min(least, topic.Replicas)}, len(topic.Leaders))...)
 	}
 	partitions, _ := partitionsOf(s.layout, s.topics.States()) // the layout comes from these states
-	s.events.replicas.Follow(s.start, partitions, minInSync)
+	s.events.replicas.Follow(max(s.start, s.clk.now()), partitions, minInSync)
 }
 
-// sendingEnded returns when the load stopped sending, given an interval that ends after that.
+// sendingEnded returns when the load stopped sending, or 0 if it was sending until the end of an interval. If the load
+// has no fixed end, the result is the start of the first interval in which it had stopped.
 func (s *session) sendingEnded(iv *interval) int64 {
-	if end := s.end.Load(); end > 0 && end <= iv.EndNs {
-		return end
+	switch end := s.end.Load(); {
+	case s.running(iv):
+		s.idleSince = 0
+	case s.idleSince > 0:
+	case end > 0 && end <= iv.EndNs:
+		s.idleSince = end
+	default:
+		s.idleSince = iv.StartNs
 	}
-	return iv.StartNs
+	return s.idleSince
 }
 
 // keepReplicas keeps the history of the replicas, before an undo command or the end of the load changes them.

@@ -55,7 +55,7 @@ func (c *failingCluster) lead(broker int32, partitions ...int32) {
 	}
 }
 
-// set changes the state of a broker. The connections of a frozen broker have lost requests, so they end with the freeze.
+// set changes the state of a broker. The connections of a frozen broker lose requests, so they end with the freeze.
 func (c *failingCluster) set(broker int32, state brokerState) {
 	address := c.ListenAddrs()[broker]
 	c.mu.Lock()
@@ -170,9 +170,33 @@ func TestKilledSeed(t *testing.T) {
 		if !near(f.Outage, failoverTime, 200*time.Millisecond) || f.ClientDelay != "" || f.Recovery == nil {
 			t.Errorf("the outage is %v: %+v", f.Outage, f)
 		}
+		if slow := r.Detail.Breakdown.Outliers(); len(slow) != 1 || !strings.Contains(slow[0], "was down") {
+			t.Errorf("the outliers are %q", slow)
+		}
 		last := r.Detail.Replicas[len(r.Detail.Replicas)-1]
-		if f.InSync != nil || !strings.Contains(f.NotInSync, "not in sync") || last.Unsafe == 0 || last.Leaders[1] != 3 {
+		if f.InSync != nil || !strings.Contains(f.NotInSync, "not in sync") ||
+			last.Unsafe == 0 || last.Leaders[1] != 3 {
 			t.Errorf("all replicas were in sync after %v (%s), and the last step is %+v", f.InSync, f.NotInSync, last)
+		}
+	})
+}
+
+// The metadata can name a new leader that does not take writes yet. That time is no delay of the client.
+func TestNewLeaderRefuses(t *testing.T) {
+	simtest.Parallel(t, "", func(t *simtest.T) {
+		c := newFailingCluster(t)
+		fail := func(ctx context.Context) (string, error) {
+			c.set(0, killed)
+			c.set(1, killed)
+			c.lead(1, 0, 3)
+			sleep.For(ctx, 5*time.Second)
+			c.set(1, serving)
+			return "", nil
+		}
+		c.lead(2, 1)
+		f := c.run(c.config(12*time.Second, loadgen.Fault{At: 3 * time.Second, Run: fail})).Detail.Faults[0]
+		if !near(f.Outage, 5*time.Second, 200*time.Millisecond) || f.ClientDelay != "" {
+			t.Errorf("the outage is %v: %+v", f.Outage, f)
 		}
 	})
 }
@@ -199,22 +223,23 @@ func TestOutageWithoutAnEnd(t *testing.T) {
 func TestRollingRestart(t *testing.T) {
 	for _, agents := range []int{0, 1} {
 		simtest.Parallel(t, fmt.Sprint(agents, " agents"), func(t *simtest.T) {
-			const away = 4 * time.Second
+			const delay, away = 3 * time.Second, 4 * time.Second // a command returns before its broker stops
 			c := newFailingCluster(t)
 			var side sync.WaitGroup
 			defer side.Wait()
 			restart := func(broker int32) loadgen.Fault {
 				return loadgen.Fault{At: 2 * time.Second, AfterSync: broker > 0, Text: "restart $DYNO_LEADER",
 					Run: func(context.Context) (string, error) {
-						c.set(broker, killed)
 						side.Go(func() {
+							sleep.For(t.Context(), delay)
+							c.set(broker, killed)
 							sleep.For(t.Context(), away)
 							c.set(broker, serving)
 						})
 						return "", nil
 					}}
 			}
-			cfg := c.config(30*time.Second, restart(1), restart(0), restart(2))
+			cfg := c.config(40*time.Second, restart(1), restart(0), restart(2))
 			for range agents {
 				own, far := net.Pipe()
 				cfg.Agents = append(cfg.Agents, loadgen.Agent{Name: "a", Conn: own})
@@ -223,11 +248,11 @@ func TestRollingRestart(t *testing.T) {
 			var free time.Duration
 			for _, f := range c.run(cfg).Detail.Faults {
 				if !f.Ran || f.At < free+2*time.Second || !slices.Equal(f.Roles, []string{"DYNO_LEADER=0"}) ||
-					!near(f.Outage, away, 200*time.Millisecond) || !near(f.InSync, away, time.Second) {
+					!near(f.Outage, away, 200*time.Millisecond) || !near(f.InSync, delay+away, time.Second) {
 					t.Errorf("the broker before has returned at %v; outage %v, in sync after %v: %+v", free, f.Outage,
 						f.InSync, f)
 				}
-				free = f.At + away
+				free = f.At + delay + away
 			}
 		})
 	}

@@ -31,6 +31,7 @@ type collector struct {
 	tally         *tally
 	steered       steerStep // what the crew was last told
 	heard         int64     // the time of the last response
+	idleSince     int64     // see sendingEnded
 	lagMax        int64
 	lagAtEnd      int64 // in the last second in which the load was sending
 	live          liveState

@@ -37,7 +37,8 @@ func (p *producer) settle(s *slot, err error) int64 {
 	if p.outages != nil {
 		outcome := fault.Outcome{Partition: p.first + s.part, Intended: s.intended,
 			Ready: s.sent + int64(p.load.cfg.Linger), At: now, Acked: fate == proof.Acked}
-		p.outages[s.part].Note(&e.signs, *p.load.faultTimes.Load(), outcome, func() int64 { return p.lastAttempt(s) })
+		p.outages[s.part].Note(&e.signs, *p.load.faultTimes.Load(), outcome,
+			func() fault.Attempt { return p.lastAttempt(s) })
 	}
 	if p.served != nil && s.intended >= p.load.win.warmEnd {
 		p.noteBroker(e, s, now, fate == proof.Acked)

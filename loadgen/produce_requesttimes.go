@@ -7,6 +7,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"dyno/loadgen/internal/fault"
 )
 
 // requestTimes is a client hook that tells when a record has left the client. franz-go calls a record's callback right
@@ -42,14 +44,18 @@ func (p *producer) recordSplit(e *epoch, s *slot, now int64) {
 	e.record(seriesCluster, now-s.intended-inBatch)
 }
 
-// lastAttempt returns when the client wrote the request whose response has just acknowledged a record, or 0. The record
-// may have gone to another broker first.
-func (p *producer) lastAttempt(s *slot) int64 {
+// lastAttempt describes the request whose response has just acknowledged a record. The record may have gone to another
+// broker first.
+func (p *producer) lastAttempt(s *slot) (a fault.Attempt) {
 	if p.requests == nil {
-		return 0
+		return a
 	}
 	leader, _, _ := p.client.Load().PartitionLeader(s.rec.Topic, s.rec.Partition) // an error gives the leader -1
-	return p.requests.of(leader).Load()
+	a.Sent = p.requests.of(leader).Load()
+	if at, failed := p.load.witness.LastFailure(leader); failed {
+		a.LastFailure = p.load.clk.now() - int64(time.Since(at))
+	}
+	return a
 }
 
 // lingerNoted is the linger from which a result points it out.

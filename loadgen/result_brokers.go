@@ -41,6 +41,8 @@ type BrokerResult struct {
 	Errors int64 `json:"errors"`
 	// Outlier says how the broker is much slower than the other brokers. It is empty otherwise.
 	Outlier string `json:"outlier,omitempty"`
+	// WasDown means that the broker did not answer a request for the metadata.
+	WasDown bool `json:"was_down,omitempty"`
 }
 
 // PartitionResult is one partition's share of a run.
@@ -149,6 +151,7 @@ func (s *session) breakdown(r *Result) *Breakdown {
 	for _, id := range slices.Sorted(maps.Keys(loads)) {
 		one := BrokerResult{ID: id, Address: s.topics.Brokers[id], Partitions: led[id], Acked: loads[id].Acked,
 			MsgsPerS: r.MsgsPerS * float64(loads[id].Acked) / float64(max(acked, 1)), Errors: s.events.errors[id]}
+		one.WasDown = s.events.replicas.WasSilent(id)
 		if s.cfg.Acks != AcksNone {
 			one.Service = QuantilesOf(loads[id].Service.h)
 		}
@@ -215,7 +218,11 @@ func (b *Breakdown) Outliers() (list []string) {
 		return nil
 	}
 	for i := range b.Brokers {
-		if one := &b.Brokers[i]; one.Outlier != "" {
+		switch one := &b.Brokers[i]; {
+		case one.Outlier == "":
+		case one.WasDown:
+			list = append(list, fmt.Sprintf("%s was down for a time: %s", one.Name(), one.Outlier))
+		default:
 			list = append(list, fmt.Sprintf("%s is slow: %s", one.Name(), one.Outlier))
 		}
 	}

@@ -150,7 +150,8 @@ func (s *session) errors(t totals) map[string]int64 {
 			what = "missed records"
 		}
 		all = addCounts(all, "", map[string]int64{fmt.Sprintf(
-			"live consumers %s: %d records consumed of %d acknowledged", what, sum.Consumed, sum.Consumed+s.unread()): 1})
+			"live consumers %s: %d records consumed of %d acknowledged", what, sum.Consumed,
+			sum.Consumed+s.unread()): 1})
 	}
 	if n := s.unstored(); n > 0 {
 		all = addCounts(all, "", map[string]int64{"a record was written at acks 0, but was not stored": n})

@@ -12,8 +12,8 @@ import (
 // writeFaults writes the table of the faults, its remarks, and the output of each command that has failed.
 func writeFaults(w io.Writer, list []FaultResult) {
 	if len(list) > 0 {
-		fmt.Fprintln(w, "\nfault at\toutage\tfor clients\tin sync\tp99 before\tp99 during\trecovery\tlost\tduplicated\t"+
-			"command")
+		fmt.Fprintln(w, "\nfault at\toutage\tfor clients\tin sync\tp99 before\tp99 during\trecovery\t"+
+			"lost\tduplicated\tcommand")
 	}
 	for _, f := range list {
 		fmt.Fprintln(w, strings.Join(faultRow(f), "\t"))
@@ -42,7 +42,7 @@ func faultTime(f FaultResult) string {
 	case f.AfterSync && !f.Ran:
 		return "in sync"
 	}
-	return fmt.Sprintf("%g s", f.At.Round(time.Millisecond).Seconds())
+	return fmt.Sprintf("%g s", float64(f.At.Milliseconds())/1e3)
 }
 
 func faultRow(f FaultResult) []string {
@@ -58,6 +58,9 @@ func faultRow(f FaultResult) []string {
 	latency := func(d *time.Duration) string {
 		if d == nil {
 			return "-"
+		}
+		if *d >= time.Second {
+			return seconds(d, false)
 		}
 		return ms(int64(*d))
 	}

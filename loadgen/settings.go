@@ -46,7 +46,8 @@ func (c *Config) paceSettings() setting.Table {
 	return setting.Group("Pace and length", setting.Table{
 		{Name: "rate", Aliases: []string{"throughput"}, Value: c.rateValue(), NoZero: setting.Flag, Late: true,
 			Help:    "records per second of all producers such as 10k, or bytes such as 5MB/s",
-			Details: "; also a multiple of the workload's rate such as 3x", Needs: setting.Producers, ReplacedBy: paces},
+			Details: "; also a multiple of the workload's rate such as 3x",
+			Needs:   setting.Producers, ReplacedBy: paces},
 		{Name: "rate-curve", Value: c.curveValue(), Needs: setting.Producers,
 			Help:       "the rate over time: equal steps such as 100,500,0, or points such as 0s=100,1m=5k",
 			ReplacedBy: []string{"closed-loop", "saturate", "records", "until-steady"}},
@@ -82,14 +83,15 @@ func (c *Config) paceSettings() setting.Table {
 	})
 }
 
-const limitsHelp = `; exit with code 4 if one is missed; quote < and >:
+const limitsHelp = `; a miss gives exit code 4; quote < and >:
   p99<10ms      response time: p50, p90, p95, p99, p99.9, max and others
   e2e-p99<50ms  end-to-end latency, with the same quantiles
   rate>0.99     lowest share of the requested rate
   errors=0      failed and unknown records, or a share such as 0.1%
   lost=0        with --verify; also duplicated and reordered
   lag=1000      highest consumer lag, in records
-  recovery=10s  with --at: time until the load is normal again; also outage, client-outage and in-sync`
+  recovery=10s  with --at: time until the load is normal again
+  in-sync=1m    the same for the replicas; also outage and client-outage`
 
 func (c *Config) verdictSettings() setting.Table {
 	return setting.Group("Verdict and output", setting.Table{

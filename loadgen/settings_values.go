@@ -110,7 +110,9 @@ func (w *Workload) headerValue() setting.Value {
 
 // samplesValue takes a path, and reads the samples from it.
 func (w *Workload) samplesValue(files func(path string) SampleFiles) setting.Value {
-	return setting.Value{Type: "string", IsPath: true, Parse: func(_, path string) error { return files(path).AddTo(w) }}
+	return setting.Value{Type: "string", IsPath: true, Parse: func(_, path string) error {
+		return files(path).AddTo(w)
+	}}
 }
 
 func (c *Config) topicConfigValue() setting.Value {

@@ -23,10 +23,8 @@ func (fl *agentFlags) job(cmd *cobra.Command, samples *loadgen.Samples) *fleet.J
 	job := &fleet.Job{Name: fl.name, Image: fl.image, Command: cmd.Name(), Account: fl.account, Agents: fl.count,
 		Timeout: fl.timeout, Limits: fl.limits, Files: map[string]string{},
 		Out: cmp.Or(flagValue(cmd, "out"), cmd.Name()+"-result")}
-	for _, flag := range []string{"workload", "driver"} {
-		if file := flagValue(cmd, flag); file != "" {
-			job.Files[file] = file
-		}
+	if file := flagValue(cmd, "workload"); file != "" {
+		job.Files[file] = file
 	}
 	if samples != nil {
 		maps.Copy(job.Files, samples.Sources)
@@ -50,9 +48,9 @@ func printManifest(cmd *cobra.Command, job *fleet.Job) error {
 	if given("record") {
 		return usageError("--record cannot be used with --kubernetes, because the result is written in a pod")
 	}
-	properties := cmd.Flags().Args() // only the words of --producer-props are accepted as arguments
-	for _, property := range properties {
-		job.Args = append(job.Args, "--"+propertiesFlag+"="+property)
+	if given("driver") || given(propertiesFlag) {
+		return usageError("--driver and --%s can hold secrets, which a manifest must not: give their settings as "+
+			"flags or in a workload", propertiesFlag)
 	}
 	// Parsing the command line again yields each value as it was typed.
 	if err := cmd.Flags().ParseAll(os.Args[1:], func(f *pflag.Flag, value string) (err error) {

@@ -3,6 +3,8 @@ package main
 import (
 	"cmp"
 	"fmt"
+	"maps"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -39,23 +41,30 @@ func (fl *kafkaSettingFlags) takeArgs(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
-// setFlags treats each of --producer-props as the flag of that name. No message quotes a value, which may be a secret.
+// propertyName matches the name of a setting. Any other text could be a part of a secret.
+var propertyName = regexp.MustCompile(`^[a-z]+(\.[a-z]+)*$`)
+
+// setFlags treats each of --producer-props as the flag of that name, unless that flag was given itself. No message
+// quotes a value.
 func (fl *kafkaSettingFlags) setFlags(cmd *cobra.Command, settings settingFlags) error {
 	var unused []string
+	explicit := maps.Clone(settings.given)
 	for _, property := range fl.properties {
 		name, value, found := strings.Cut(property, "=")
-		switch s := settings.table.FindProperty(name); {
-		case !found:
-			return usageError("--%s: want NAME=VALUE", propertiesFlag)
+		s := settings.table.FindProperty(name)
+		if name == "bootstrap.servers" {
+			s = settings.table.Find("brokers")
+		}
+		switch {
+		case !found || !propertyName.MatchString(name):
+			return usageError("--%s: want NAME=VALUE, such as linger.ms=5", propertiesFlag)
 		case concernsLogin(name):
 			return usageError("--%s: other users can see a command line, so put %s into a file for --command-config",
-				propertiesFlag, textfile.PrintableLine(name))
-		case name == "bootstrap.servers":
-			_ = cmd.Flags().Set("brokers", value) // the flag of a setting takes any text
-		case s != nil:
-			_ = cmd.Flags().Set(s.Name, value)
-		default:
+				propertiesFlag, name)
+		case s == nil || explicit.Has(s.Name):
 			unused = append(unused, name)
+		default:
+			_ = cmd.Flags().Set(s.Name, value) // the flag of a setting takes any text
 		}
 	}
 	noteUnapplied(cmd, "--"+propertiesFlag, unused)
@@ -73,9 +82,6 @@ func (fl *kafkaSettingFlags) applyFiles(cmd *cobra.Command, properties string, c
 		unused, err := loadgen.ApplyDriverFile(fl.driver, cfg, cmd.Flags().Changed)
 		if err != nil {
 			return err
-		}
-		if flagValue(cmd, "kubernetes") == "true" && slices.ContainsFunc(unused, concernsLogin) {
-			return usageError("the manifest would contain the login in --driver: move the login to --command-config")
 		}
 		noteUnapplied(cmd, fl.driver, unused)
 	}

@@ -76,8 +76,8 @@ func (fl settingFlags) apply(cmd *cobra.Command) error {
 // isOn reports whether a setting has another value than zero.
 func (fl settingFlags) isOn(name string) bool { return !fl.table.Find(name).Value.IsZero() }
 
-// readWorkload reads the workload file at path, unless path is empty, and then applies --rate. The callback says whether
-// a flag overrides a key of the file.
+// readWorkload reads the workload file at path, unless path is empty, and then applies --rate. The callback says
+// whether a flag overrides a key of the file.
 func (fl settingFlags) readWorkload(cmd *cobra.Command, path string, cfg *loadgen.Config,
 	given func(flag string) bool) error {
 	multiple := strings.HasSuffix(strings.ToLower(flagValue(cmd, "rate")), "x")

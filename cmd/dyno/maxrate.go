@@ -133,7 +133,8 @@ func addMaxrateFlags(cmd *cobra.Command, cfg *bench.MaxrateConfig, fl *maxrateFl
 func maxrateSettings(load *loadgen.Config) setting.Table {
 	t := loadgen.Settings(load).Select("brokers", "topic", "create", "delete", "partitions", "rf", "acks", "size",
 		"producers", "warmup", "seed")
-	t.Adapt("brokers", "bootstrap brokers of a running cluster, host:port,… (default: fresh brokers for each trial)", "")
+	t.Adapt("brokers",
+		"bootstrap brokers of a running cluster, host:port,… (default: fresh brokers for each trial)", "")
 	t.Adapt("topic", "with --brokers: topic to write to", "dyno-maxrate")
 	t.Adapt("create", "create the topic if it is missing, with a bounded retention", "")
 	t.Adapt("delete", "with --create: delete the topics that the search created, unless they hold evidence of a "+

@@ -208,7 +208,7 @@ func (s *Setting) effective(texts []string) []string {
 	case len(texts) == 0 || s.Value.Repeats == Each:
 		return texts
 	case s.Value.Repeats == Joined:
-		return []string{strings.Join(texts, ",")}
+		return []string{strings.Join(slices.Compact(slices.Clone(texts)), ",")}
 	}
 	return texts[len(texts)-1:]
 }

@@ -24,7 +24,8 @@ func TestCounts(t *testing.T) {
 }
 
 func TestDurations(t *testing.T) {
-	for text, want := range map[string]time.Duration{"90s": 90 * time.Second, "1 m": time.Minute, "1.5d": 36 * time.Hour} {
+	for text, want := range map[string]time.Duration{"90s": 90 * time.Second, "1 m": time.Minute,
+		"1.5d": 36 * time.Hour} {
 		if got, ok := setting.ParseDuration(text); got != want || !ok {
 			t.Errorf("%q is %v, %v", text, got, ok)
 		}

@@ -110,7 +110,8 @@ func doubt(r *loadgen.Result, name string) string {
 func faultFigures(faults []loadgen.FaultResult) (list []LoadFigure) {
 	ran := slices.DeleteFunc(slices.Clone(faults), func(f loadgen.FaultResult) bool { return f.Undo || !f.Ran })
 	add := func(name, title string, of func(*loadgen.FaultResult) (_ *time.Duration, cutOff bool)) {
-		figure := LoadFigure{Unit: record.Unit{Name: name, Unit: "ns", Better: "lower"}, Group: GroupFaults, Title: title}
+		figure := LoadFigure{Unit: record.Unit{Name: name, Unit: "ns", Better: "lower"}, Group: GroupFaults,
+			Title: title}
 		for i := range ran {
 			value, cutOff := of(&ran[i])
 			if value == nil {
@@ -129,7 +130,8 @@ func faultFigures(faults []loadgen.FaultResult) (list []LoadFigure) {
 		func(f *loadgen.FaultResult) (*time.Duration, bool) { return f.Outage, f.OutageCutOff })
 	add("client-outage", "longest outage for the clients",
 		func(f *loadgen.FaultResult) (*time.Duration, bool) { return f.ClientOutage, f.ClientOutageCutOff })
-	add("recovery", "longest recovery", func(f *loadgen.FaultResult) (*time.Duration, bool) { return f.Recovery, false })
+	add("recovery", "longest recovery",
+		func(f *loadgen.FaultResult) (*time.Duration, bool) { return f.Recovery, false })
 	add("in-sync", "longest time until all replicas were in sync",
 		func(f *loadgen.FaultResult) (*time.Duration, bool) { return f.InSync, false })
 	return list

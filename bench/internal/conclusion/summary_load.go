@@ -38,8 +38,12 @@ func LoadAnswer(r *loadgen.Result, o *LoadOutcome) Answer {
 	for _, name := range []string{"response", "e2e"} {
 		if p99, ok := FindFigure(figures, name+"_p99"); ok {
 			slowest, _ := FindFigure(figures, name+"_max")
-			a.Figures = append(a.Figures, Headline{Value: Grouped(p99.Value / 1e6), Unit: "ms",
-				About: fmt.Sprintf("%s; max %s", p99.Title, slowest)})
+			headline := Headline{Value: Grouped(p99.Value / 1e6), Unit: "ms",
+				About: fmt.Sprintf("%s; max %s", p99.Title, TimeWord(slowest.Value))}
+			if p99.Value >= 1e9 { // as the outage beside it
+				headline.Value, headline.Unit, _ = strings.Cut(Seconds(p99.Value), " ")
+			}
+			a.Figures = append(a.Figures, headline)
 		}
 	}
 	if p := r.Detail.Pauses; p.String() != "" && len(a.Figures) > 1 {
@@ -62,7 +66,7 @@ func LoadAnswer(r *loadgen.Result, o *LoadOutcome) Answer {
 	}
 	a.Judgements = append(a.Judgements, o.safety(r))
 	for _, text := range r.Detail.Breakdown.Outliers() {
-		a.Judgements = append(a.Judgements, Judgement{record.Unclear, "Slow broker", text})
+		a.Judgements = append(a.Judgements, Judgement{record.Unclear, "Slow or failed broker", text})
 	}
 	if text := r.Detail.Breakdown.Unloaded(); text != "" {
 		a.Judgements = append(a.Judgements, Judgement{record.Unclear, "Broker without load", text})

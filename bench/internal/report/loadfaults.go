@@ -14,9 +14,9 @@ import (
 // faults shows the effect of each command, and the output of the commands that printed any.
 func (l *loadDir) faults() section {
 	s := section{ID: "faults", Title: "Faults", Words: []string{"The clients' outage is the longest time for which " +
-		"a partition acknowledged nothing while a record was waiting. The outage omits the time in which the partition " +
-		"had a new leader that the client had not tried yet. The load has recovered once no record fails, and the p99 " +
-		"of the response and end-to-end times is at most twice its value before the command, plus 50 ms."}}
+		"a partition acknowledged nothing while a record was waiting. The outage omits the time in which the " +
+		"partition had a new leader that the client had not tried yet. The load has recovered once no record fails, " +
+		"and the p99 of the response and end-to-end times is at most twice its value before the command, plus 50 ms."}}
 	t := draw.Table{Head: []string{"fault", "at", "outage", "for clients", "all in sync", "p99 before", "p99 during",
 		"recovery", "lost", "duplicated"}}
 	commands := draw.Table{Title: "Commands", Head: []string{"fault", "took", "result", "command"}, Words: 3}
@@ -43,8 +43,8 @@ func (l *loadDir) faults() section {
 		} else {
 			t.Rows = append(t.Rows, []string{name, clock(f.At.Seconds()), outageCell(f.Outage, f.OutageCutOff),
 				outageCell(f.ClientOutage, f.ClientOutageCutOff), timeCell(f.InSync, conclusion.Seconds),
-				timeCell(f.Before, conclusion.Milliseconds), timeCell(f.During, conclusion.Milliseconds), recovery, count(f.Lost),
-				count(f.Duplicated)})
+				timeCell(f.Before, conclusion.TimeWord), timeCell(f.During, conclusion.TimeWord),
+				recovery, count(f.Lost), count(f.Duplicated)})
 		}
 		for _, remark := range f.Remarks() {
 			s.Words = append(s.Words, fmt.Sprintf("In %s, %s.", name, clip(remark)))

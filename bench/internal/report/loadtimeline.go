@@ -85,7 +85,7 @@ func loadTimeline(loads []*loadDir) *draw.Timeline {
 	t := &draw.Timeline{Title: "What the clients saw", Kinds: eventKinds,
 		Data: draw.Table{Head: []string{"series", "lowest", "lowest at", "highest", "highest at"}}}
 	end := 0.0
-	for _, panel := range panels {
+	for index, panel := range panels {
 		var plot draw.Plot
 		for run, l := range loads {
 			for i, tr := range panel.traces {
@@ -103,6 +103,9 @@ func loadTimeline(loads []*loadDir) *draw.Timeline {
 					Dots: len(points) < 3, Points: extremes(points, panel.lows)})
 				end = max(end, points[len(points)-1].X+0.5)
 			}
+		}
+		if index == 0 && len(loads) == 1 {
+			plot.Series = append(plot.Series, loads[0].requestedRate(end)...)
 		}
 		if plot.Fit("", nil, panel.label, panel.scale); len(plot.Series) > 0 {
 			t.Panels = append(t.Panels, plot)
@@ -122,6 +125,16 @@ func loadTimeline(loads []*loadDir) *draw.Timeline {
 	t.Markers = l.markers(end)
 	t.X, t.Text = clockAxis(end, l.Detail.Begun), l.timelineText(len(loads) > 1)
 	return t
+}
+
+// requestedRate returns a line at the mean rate that the load has requested, if it has a rate and has run for a time.
+func (l *loadDir) requestedRate(end float64) []draw.Series {
+	rate, _ := conclusion.LoadSettings(&l.Result)["rate"].(float64)
+	if rate == 0 || end == 0 {
+		return nil
+	}
+	return []draw.Series{{Name: "requested on average", Hue: 2, Line: true,
+		Points: []draw.Point{{Y: rate}, {X: end, Y: rate}}}}
 }
 
 // shows reports whether a trace says anything about the load.

@@ -197,6 +197,9 @@ var (
 
 // noteCode counts an error code. It omits a code that fails records, because the producers count those records.
 func (w *Witness) noteCode(broker int32, key kmsg.Key, code *kerr.Error) {
+	if key == kmsg.Produce {
+		w.noteFailure(broker)
+	}
 	switch {
 	case slices.Contains(protocolSteps, code):
 	case key != kmsg.Produce:

@@ -28,12 +28,13 @@ type Witness struct {
 	creations atomic.Int32 // number of CreateTopics requests written
 
 	mu        sync.Mutex
-	throttled time.Duration // guarded by mu; total throttle time, counting overlaps once
-	free      time.Time     // guarded by mu; when the latest throttle ends
+	throttled time.Duration       // guarded by mu; total throttle time, counting overlaps once
+	free      time.Time           // guarded by mu; when the latest throttle ends
+	failures  map[int32]time.Time // guarded by mu; see LastFailure
 }
 
 // NewWitness returns a Witness that has seen nothing.
-func NewWitness() *Witness { return &Witness{} }
+func NewWitness() *Witness { return &Witness{failures: map[int32]time.Time{}} }
 
 // Begin marks the start of the load. Earlier errors are a normal part of creating topics and finding coordinators.
 func (w *Witness) Begin() { w.loading.Store(true) }
@@ -46,6 +47,9 @@ func (w *Witness) OnBrokerConnect(b kgo.BrokerMetadata, _ time.Duration, conn ne
 	if t, ok := conn.(*tap); ok {
 		t.broker.Store(max(b.NodeID, timeline.NoBroker))
 	}
+	if err != nil {
+		w.noteFailure(b.NodeID)
+	}
 	if isFailure(err) {
 		w.Refused.Note(err)
 		w.Events.Note(timeline.Error, b.NodeID, 0, withoutAddress(err))
@@ -55,10 +59,27 @@ func (w *Witness) OnBrokerConnect(b kgo.BrokerMetadata, _ time.Duration, conn ne
 }
 
 // OnBrokerE2E records an event if a connection broke while a request was in flight.
-func (w *Witness) OnBrokerE2E(b kgo.BrokerMetadata, _ int16, e2e kgo.BrokerE2E) {
+func (w *Witness) OnBrokerE2E(b kgo.BrokerMetadata, key int16, e2e kgo.BrokerE2E) {
+	if key == int16(kmsg.Produce) && e2e.Err() != nil {
+		w.noteFailure(b.NodeID)
+	}
 	if err := e2e.Err(); w.Events != nil && IsBrokerFailure(err) {
 		w.Events.Note(timeline.Error, b.NodeID, 0, withoutAddress(err))
 	}
+}
+
+func (w *Witness) noteFailure(broker int32) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.failures[broker] = time.Now()
+}
+
+// LastFailure returns when a broker last failed a Produce request or a new connection, or false if it never did.
+func (w *Witness) LastFailure(broker int32) (time.Time, bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	at, failed := w.failures[broker]
+	return at, failed
 }
 
 // IsBrokerFailure reports whether the error of a connection is the broker's. It ignores the error that the client gives

@@ -22,7 +22,7 @@ const (
 	// A silent broker must answer a check within checkMin, or within a checkShare of the time since it fell silent.
 	// A broker that has only become slow therefore passes a later check.
 	checkMin, checkShare = 200 * time.Millisecond, 4
-	// checkPause precedes each check, and fails all connections at once. The requests that are queued for the broker
+	// checkPause follows a failed check, and fails all connections at once. The requests that are queued for the broker
 	// then need not wait for one check each, and the client can ask another broker for the metadata.
 	checkPause = 500 * time.Millisecond
 )
@@ -123,7 +123,7 @@ func (g *guard) giveUp(address string) {
 	var conns []*guardedConn
 	g.mu.Lock()
 	if _, silent := g.silent[address]; !silent {
-		g.silent[address] = silence{since: time.Now(), nextCheck: time.Now().Add(checkPause)}
+		g.silent[address] = silence{since: time.Now()}
 	}
 	for c := range g.open {
 		if c.address == address {
@@ -143,6 +143,10 @@ type guardedConn struct {
 	address string
 	// The client also sets a deadline to cancel a request. Such a deadline says nothing about the broker.
 	readsPatiently, writesPatiently atomic.Bool
+}
+
+func (c *guardedConn) SetDeadline(t time.Time) error {
+	return errors.Join(c.SetReadDeadline(t), c.SetWriteDeadline(t))
 }
 
 func (c *guardedConn) SetReadDeadline(t time.Time) error {

@@ -11,7 +11,6 @@ import (
 	hdr "github.com/HdrHistogram/hdrhistogram-go"
 	"go.uber.org/goleak"
 
-	"dyno/internal/sleep"
 	"dyno/loadgen/internal/fault"
 )
 
@@ -31,7 +30,7 @@ func measure(commands fault.Times, completes func(sent int64) int64) []fault.Res
 		for ; max(done, completes(next)) < sec.To; next += 10 * ms {
 			done = max(done, completes(next))
 			outcome := fault.Outcome{Intended: next, Ready: next, At: done, Acked: true}
-			p.Note(&sec.Signs, commands, outcome, func() int64 { return 0 })
+			p.Note(&sec.Signs, commands, outcome, func() fault.Attempt { return fault.Attempt{} })
 			_ = sec.Response.RecordValue(done - next)
 		}
 		sec.Waiting = time.Duration(max(0, sec.To-next))
@@ -118,14 +117,37 @@ func TestRunner(t *testing.T) {
 	})
 }
 
-// load is a fault.Load whose replicas are in sync from a time on.
-type load struct {
-	begun    time.Time
-	inSyncAt time.Duration
+// After a failed command, the next step of a rolling restart could take down a second replica.
+func TestFailureEndsARollingRestart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		succeeds := func(context.Context) (string, error) { return "", nil }
+		fails := func(context.Context) (string, error) { return "", errors.New("exit status 1") }
+		r := fault.NewRunner([]fault.Command{{At: time.Second, Run: succeeds}, {AfterSync: true, Run: fails},
+			{AfterSync: true, Run: succeeds}}, nil)
+		r.Start(&load{begun: time.Now()})
+		<-time.After(time.Minute)
+		if results := r.Finish(); !results[1].Ran || results[2].Ran {
+			t.Errorf("%+v", results)
+		}
+	})
 }
+
+// A command that uses an unknown role could hit another broker.
+func TestUnknownRole(t *testing.T) {
+	roles := fault.Roles{{Name: "LEADER", Unknown: errors.New("no leader")}, {Name: "LEADER_ADDRESS", Value: "a:1"}}
+	if _, err := roles.Environment("kill kafka-$LEADER"); err == nil {
+		t.Error("a command may use an unknown role")
+	}
+	if got, err := roles.Environment("ssh ${LEADER_ADDRESS}"); err != nil || fmt.Sprint(got) != "[LEADER_ADDRESS=a:1]" {
+		t.Errorf("%q, %v", got, err)
+	}
+}
+
+// load is a fault.Load whose replicas are always in sync.
+type load struct{ begun time.Time }
 
 func (l *load) Elapsed() time.Duration            { return time.Since(l.begun) }
 func (l *load) Roles(context.Context) fault.Roles { return nil }
 func (l *load) Schedule(int, time.Duration)       {}
 
-func (l *load) AwaitSync(ctx context.Context) bool { return sleep.For(ctx, l.inSyncAt-l.Elapsed()) }
+func (l *load) AwaitSync(context.Context, time.Duration) bool { return true }

@@ -89,6 +89,8 @@ type longest struct {
 	failing bool
 }
 
+func (l *longest) isCutOff() bool { return l.cutOff || l.failing }
+
 func (l *longest) note(span Span, hasFailed bool, sec *Second, usual time.Duration) {
 	l.length = max(l.length, span.length())
 	l.failing = l.failing || hasFailed
@@ -223,8 +225,8 @@ func (m *Meter) Fill(results []Result, responses bool) {
 			continue
 		}
 		if r.Before, r.During = e.before, e.during; responses && e.tried {
-			r.Outage, r.OutageCutOff = &e.outage.length, e.outage.cutOff || e.outage.failing
-			r.ClientOutage, r.ClientOutageCutOff = &e.clientOutage.length, e.clientOutage.cutOff || e.clientOutage.failing
+			r.Outage, r.OutageCutOff = &e.outage.length, e.outage.isCutOff()
+			r.ClientOutage, r.ClientOutageCutOff = &e.clientOutage.length, e.clientOutage.isCutOff()
 		}
 		if e.recovered {
 			r.Recovery = new(time.Duration(max(0, e.until-m.commands[i])))

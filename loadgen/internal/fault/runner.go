@@ -13,8 +13,9 @@ import (
 type Load interface {
 	// Elapsed returns the time since the start of the load.
 	Elapsed() time.Duration
-	// AwaitSync waits until the brokers have confirmed that all replicas are in sync. It returns false if ctx ends.
-	AwaitSync(ctx context.Context) bool
+	// AwaitSync waits until the brokers have confirmed that all replicas are in sync, after the effect of the
+	// previous command, which began at the given time. It returns false if ctx ends.
+	AwaitSync(ctx context.Context, previous time.Duration) bool
 	// Roles returns the environment that names brokers by their present roles. It must return when ctx ends.
 	Roles(ctx context.Context) Roles
 	// Schedule announces the time of a command with AfterSync, before the command runs.
@@ -68,20 +69,23 @@ func (r *Runner) Start(load Load) {
 // runAfterSync runs the commands with AfterSync in turn. It stops once any command has failed, because the next
 // command could then take down a second replica.
 func (r *Runner) runAfterSync(ctx context.Context) {
+	var previous time.Duration
 	for i, c := range r.commands {
 		if !c.AfterSync {
+			previous = c.At
 			continue
 		}
-		if r.anyFailed() || !r.load.AwaitSync(ctx) {
+		if r.anyFailed() || !r.load.AwaitSync(ctx, previous) {
 			return
 		}
 		// The replicas can fall behind again during the pause.
-		if c.At > 0 && !(sleep.For(ctx, c.At) && r.load.AwaitSync(ctx)) {
+		if c.At > 0 && !(sleep.For(ctx, c.At) && r.load.AwaitSync(ctx, previous)) {
 			return
 		}
 		at := r.load.Elapsed() + rolesTime
 		r.load.Schedule(i, at)
 		r.runAt(ctx, i, at)
+		previous = at
 	}
 }
 

@@ -32,18 +32,26 @@ const briefOutage = 100 * time.Millisecond
 // Outage is a time in which a partition acknowledged nothing while a record was waiting.
 type Outage struct {
 	Span
-	// Attempt is when the client sent the request that has ended the outage. It is 0 if that is not known.
-	Attempt int64
+	Attempt Attempt
 	Failed  bool // the record has failed, so the outage has not ended
 }
 
+// Attempt describes the request that has ended an outage. A time is 0 if it is not known.
+type Attempt struct {
+	Sent        int64
+	LastFailure int64 // of any request to the same broker
+}
+
 // atCluster returns the part of the outage that the client cannot have caused, given when the partition last got a
-// new leader. The time from then until the client tried that leader is the client's.
+// new leader. The time from then until the client tried that leader is the client's, unless that leader has failed a
+// request meanwhile.
 func (o Outage) atCluster(handedOver int64) Span {
-	if o.Failed || handedOver <= o.From || handedOver >= o.Attempt {
+	tried := min(o.Attempt.Sent, o.To)
+	during := o.From < handedOver && handedOver < tried
+	if o.Failed || !during || o.Attempt.LastFailure >= handedOver {
 		return o.Span
 	}
-	return Span{o.From, o.To - (min(o.Attempt, o.To) - handedOver)}
+	return Span{o.From, o.To - (tried - handedOver)}
 }
 
 // Peaks is a list of the slowest records of short slices of time.
@@ -115,9 +123,10 @@ type Outcome struct {
 }
 
 // Note adds an outcome to the signs. The callback returns Outage.Attempt, and is called only after a long wait.
-func (p *Partition) Note(s *Signs, commands Times, o Outcome, attempt func() int64) {
+func (p *Partition) Note(s *Signs, commands Times, o Outcome, attempt func() Attempt) {
 	since := p.failing
-	if since == 0 || o.Acked && o.Ready > p.heard { // After the last failure, the partition may have been idle but well.
+	// After the last failure, the partition may have been idle but well.
+	if since == 0 || o.Acked && o.Ready > p.heard {
 		since = max(o.Ready, p.heard)
 	}
 	p.heard = o.At

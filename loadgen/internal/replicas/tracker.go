@@ -4,14 +4,16 @@
 // Brokers can disagree, and a broker that is cut off keeps its old metadata. A higher leader epoch always wins. Within
 // an epoch, only the leader's own answer counts, unless the leader is silent.
 //
-// A partition is safe if it has a leader, all its replicas are in sync, and all their brokers answer. The last condition
-// covers the seconds in which a cluster still lists a dead broker as in sync.
+// A partition is safe if it has a leader, all its replicas are in sync, and all their brokers answer. The last
+// condition covers the seconds in which a cluster still lists a dead broker as in sync.
 package replicas
 
 import (
 	"maps"
+	"math"
 	"slices"
 	"sync"
+	"time"
 )
 
 // Partition is what a broker says about one partition.
@@ -43,6 +45,7 @@ type Tracker struct {
 	mu         sync.Mutex
 	partitions []partition
 	silent     map[int32]bool
+	everSilent map[int32]bool
 	heard      map[int32]int64 // when each broker's latest answer was asked for
 	steps      []Step
 	merged     int64 // the steps that stepsMax has replaced
@@ -60,7 +63,9 @@ type partition struct {
 }
 
 // NewTracker returns a Tracker that has no partitions yet.
-func NewTracker() *Tracker { return &Tracker{silent: map[int32]bool{}, heard: map[int32]int64{}} }
+func NewTracker() *Tracker {
+	return &Tracker{silent: map[int32]bool{}, everSilent: map[int32]bool{}, heard: map[int32]int64{}}
+}
 
 // Follow sets the partitions, as they are at a time. The last argument holds each partition's min.insync.replicas.
 func (t *Tracker) Follow(at int64, partitions []Partition, minInSync []int) {
@@ -81,7 +86,7 @@ func (t *Tracker) See(v View) {
 	t.until = v.At
 	if v.Partitions == nil {
 		if v.Broker >= 0 {
-			t.silent[v.Broker] = true
+			t.silent[v.Broker], t.everSilent[v.Broker] = true, true
 			t.addStep(v.Asked)
 		}
 		return
@@ -99,12 +104,16 @@ func (t *Tracker) See(v View) {
 	t.addStep(v.At)
 }
 
+// handoverLeadMax limits how long before its poll a handover is dated. After a longer silence, writes may have been
+// impossible until the end.
+const handoverLeadMax = int64(150 * time.Millisecond)
+
 // noteLeader notes a handover. It happened between two polls, so the middle is the best estimate.
 func (p *partition) noteLeader(v View) {
 	takesWrites := p.Leader >= 0 && len(p.InSync) >= p.minInSync
 	if takesWrites && p.Leader != p.usedLeader {
 		p.usedLeader = p.Leader
-		p.handedOver = (p.unusable + v.At) / 2
+		p.handedOver = max((p.unusable+v.At)/2, v.At-handoverLeadMax)
 	}
 	if !takesWrites {
 		p.usedLeader = -1
@@ -167,6 +176,19 @@ func (t *Tracker) SafeSince(since int64) bool {
 		}
 	}
 	return true
+}
+
+// WasSilent reports whether a broker has failed to answer any poll.
+func (t *Tracker) WasSilent(broker int32) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.everSilent[broker]
+}
+
+// WasUnsafeSince reports whether any partition has been unsafe since a time.
+func (t *Tracker) WasUnsafeSince(since int64) bool {
+	at, ended := t.History().SafeAgain(since, math.MaxInt64)
+	return at > since || !ended
 }
 
 // BusiestLeader returns the broker that leads the most partitions, or false if no partition has a leader. Among equals,
