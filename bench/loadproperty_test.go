@@ -51,6 +51,7 @@ type scenario struct {
 	acks                  loadgen.Acks
 	transactions          bool
 	agents                int
+	rate                  float64
 	latency               time.Duration
 	trouble               trouble
 	length                time.Duration // of the trouble; 0 if it lasts until the undo command
@@ -58,7 +59,7 @@ type scenario struct {
 }
 
 const (
-	simRate            = 200
+	simRate, lowRate   = 200, 20
 	faultAt, simLength = 2500 * time.Millisecond, 9 * time.Second
 	simLimit           = 500 * time.Millisecond
 )
@@ -91,11 +92,14 @@ func drawScenario(seed uint64) *scenario {
 	if s.ending == "records" && s.length == 0 { // such a load waits for its records
 		s.length = 2 * time.Second
 	}
+	if s.rate = simRate; rng.IntN(3) == 0 && s.pace != "closed" {
+		s.rate = lowRate
+	}
 	return s
 }
 
 func (s *scenario) config(t *testing.T, c *simCluster) loadgen.Config {
-	cfg := loadgen.Config{Brokers: c.ListenAddrs(), Topic: "t", Rate: simRate, Acks: s.acks, ProbeDuration: -1,
+	cfg := loadgen.Config{Brokers: c.ListenAddrs(), Topic: "t", Rate: s.rate, Acks: s.acks, ProbeDuration: -1,
 		Duration: simLength, Transactions: s.transactions, BufferedBytesMax: 64 << 10,
 		Workload: loadgen.Workload{Size: loadgen.Size{Fixed: 64}},
 		Faults:   []loadgen.Fault{{At: faultAt, Text: "fault", Run: c.cause(s.trouble, s.length)}},
@@ -105,7 +109,7 @@ func (s *scenario) config(t *testing.T, c *simCluster) loadgen.Config {
 		cfg.Profile = loadgen.Profile{Arrivals: loadgen.Arrivals(s.pace), BurstPeriod: 2300 * time.Millisecond,
 			BurstDuty: 0.4}
 	case "curve":
-		if err := cfg.SetShape("rate-curve", "4,5,3"); err != nil { // an outage needs at least simRate
+		if err := cfg.SetShape("rate-curve", "4,5,3"); err != nil { // an outage needs records at all times
 			t.Fatal(err)
 		}
 	case "closed":
@@ -116,7 +120,7 @@ func (s *scenario) config(t *testing.T, c *simCluster) loadgen.Config {
 	cfg.Consumers, cfg.Groups = map[string]int{"consumers": 2}[s.reading], map[string]int{"groups": 1}[s.reading]
 	switch s.ending {
 	case "records":
-		cfg.Duration, cfg.Records = 0, simRate*int64(simLength/time.Second)
+		cfg.Duration, cfg.Records = 0, int64(s.rate*simLength.Seconds())
 	case "stopped":
 		cfg.Duration, cfg.UntilStopped = 0, true
 	case "interrupted":
@@ -237,6 +241,9 @@ func (o *observed) checkCounts(t *testing.T) {
 	}
 }
 
+// gap returns by how much the sparse records of a partition can blur a time.
+func (s *scenario) gap() time.Duration { return time.Duration(10 * float64(time.Second) / s.rate) }
+
 // stalls reports whether the trouble makes records wait.
 func (s *scenario) stalls() bool {
 	return s.trouble == hung || s.trouble == retrying || s.trouble == down
@@ -295,7 +302,7 @@ func (o *observed) checkFault(t *testing.T) {
 	if !o.meetsAnyOutage() && o.Detail.Window > faultAt+o.length+time.Second {
 		t.Errorf("an outage that has ended meets no limit: %+v", f)
 	}
-	if o.pace != "poisson" && (*f.Outage-o.length).Abs() > max(o.length/20, 50*time.Millisecond) {
+	if o.pace != "poisson" && (*f.Outage-o.length).Abs() > max(o.length/20, o.gap()) {
 		t.Errorf("the outage is %v", *f.Outage)
 	}
 	if o.length > time.Second && o.Detail.Window > faultAt+o.length+3*time.Second &&
