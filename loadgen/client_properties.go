@@ -110,7 +110,7 @@ func readDriver(path string) (d driverFile, err error) {
 	case class == "":
 		return d, doc.Errorf("driverClass", "want a driver file, which has the key driverClass")
 	case !strings.Contains(class, "kafka") && !strings.Contains(class, "redpanda") || strings.Contains(class, "kop"):
-		return d, doc.Errorf("driverClass", "this driver does not use the Kafka protocol")
+		return d, doc.Errorf("driverClass", "want the driver for Kafka or for Redpanda")
 	}
 	return d, nil
 }

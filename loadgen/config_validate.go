@@ -27,7 +27,8 @@ func (c *Config) validate() error {
 	case c.Rate > 0 && c.ClosedLoop > 0:
 		return usage("the settings rate and closed-loop exclude each other")
 	case c.ClosedLoop == 0 && (c.Producers < 1 && !c.ConsumeOnly || c.producersEach() > producersMax):
-		return usage("producers %d: want 1 to %d per process", c.Producers, producersMax)
+		return usage("producers %d: want 1 to %d per process; for more, add --agents, or scale a workload down with "+
+			"--topics or --producers", c.Producers, producersMax)
 	case c.Consumers < 0 || c.Consumers > consumersMax:
 		return usage("consumers %d: want 0 to %d", c.Consumers, consumersMax)
 	case c.VerifyLive && c.System != nil:

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"net"
-	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -247,7 +246,7 @@ func TestRollingRestart(t *testing.T) {
 			}
 			var free time.Duration
 			for _, f := range c.run(cfg).Detail.Faults {
-				if !f.Ran || f.At < free+2*time.Second || !slices.Equal(f.Roles, []string{"DYNO_LEADER=0"}) ||
+				if !f.Ran || f.At < free+2*time.Second || f.Roles != "DYNO_LEADER=0" ||
 					!near(f.Outage, away, 200*time.Millisecond) || !near(f.InSync, delay+away, time.Second) {
 					t.Errorf("the broker before has returned at %v; outage %v, in sync after %v: %+v", free, f.Outage,
 						f.InSync, f)

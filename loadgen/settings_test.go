@@ -80,7 +80,7 @@ func TestDriverFile(t *testing.T) {
 		!slices.Equal(unused, []string{"enable.auto.commit", "max.in.flight.requests.per.connection"}) {
 		t.Errorf("got  %+v, %q, %v\nwant %+v", cfg, unused, err, want)
 	}
-	for name, part := range map[string]string{"workload.yaml": "want a driver file", "pulsar.yaml": "Kafka protocol"} {
+	for name, part := range map[string]string{"workload.yaml": "want a driver file", "pulsar.yaml": "for Kafka"} {
 		_, err := ApplyDriverFile(filepath.Join(dir, name), &cfg, nil)
 		if !errors.Is(err, ErrUsage) || !strings.Contains(err.Error(), part) {
 			t.Errorf("%s: %v", name, err)

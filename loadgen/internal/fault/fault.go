@@ -8,7 +8,6 @@ import (
 	"context"
 	"fmt"
 	"sort"
-	"strings"
 	"time"
 )
 
@@ -33,7 +32,7 @@ type Result struct {
 	Failure   string        `json:"failure,omitempty"`
 	Stopped   bool          `json:"stopped,omitempty"` // the failure is that the load ended first
 	Output    string        `json:"output,omitempty"`  // the end of the output
-	Roles     []string      `json:"roles,omitempty"`   // the variables of Roles that the command uses, as NAME=VALUE
+	Roles     string        `json:"roles,omitempty"`   // the variables that the command uses, as NAME=VALUE
 
 	// ClientOutage is the longest time for which a partition acknowledged nothing while a record was waiting. Outage is
 	// the same without the time in which the partition had a new leader that the client had not tried yet.
@@ -60,8 +59,8 @@ type Result struct {
 
 // Remarks returns the statements that a reader needs beside the figures.
 func (r Result) Remarks() (list []string) {
-	if len(r.Roles) > 0 {
-		list = append(list, "the command had "+strings.Join(r.Roles, " and "))
+	if r.Roles != "" {
+		list = append(list, "the command had "+r.Roles)
 	}
 	if r.ClientDelay != "" && r.Outage != nil && r.ClientOutage != nil {
 		list = append(list, fmt.Sprintf("the clients waited %.1f s longer than necessary, because of %s",

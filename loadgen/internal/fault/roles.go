@@ -37,13 +37,14 @@ func (roles Roles) Environment(command string) (variables []string, err error) {
 }
 
 // usedBy returns NAME=VALUE for the known roles that the text of a command uses.
-func (roles Roles) usedBy(command string) (variables []string) {
+func (roles Roles) usedBy(command string) string {
+	var variables []string
 	for _, r := range roles {
 		if r.Unknown == nil && r.isIn(command) {
 			variables = append(variables, r.Name+"="+r.Value)
 		}
 	}
-	return variables
+	return strings.Join(variables, " ")
 }
 
 // isIn reports whether a command has the role's name, and not only a longer name that begins with it.
