@@ -201,7 +201,7 @@ func (c *crew) totals() (sum totals) {
 	for _, m := range c.members {
 		t := &m.totals
 		sum.Sent, sum.Full = sum.Sent+t.Sent, sum.Full+t.Full
-		sum.Found.add(t.Found, 1)
+		sum.Found.Add(t.Found)
 		sum.Errors, sum.Retried = addCounts(sum.Errors, "", t.Errors), addCounts(sum.Retried, "", t.Retried)
 		sum.FirstError, sum.FirstRetried = cmp.Or(sum.FirstError, t.FirstError),
 			cmp.Or(sum.FirstRetried, t.FirstRetried)

@@ -29,30 +29,6 @@ type importedLedgers struct {
 	all      map[ledgerKey]*proof.Partition // guarded by mu until the transfer has finished
 }
 
-// ledgerOf returns the outcomes of the records that a producer wrote to a partition. It may be called only after all
-// producers have stopped and their ledgers have been relayed.
-func (l *load) ledgerOf(producer int, index int32) *proof.Partition {
-	if l.part.has(producer) {
-		p := l.producers[producer/l.part.Of]
-		return &p.ledger.Parts[index-p.first]
-	}
-	if ledger := l.ledgers.all[ledgerKey{producer, index}]; ledger != nil {
-		return ledger
-	}
-	return &proof.Partition{}
-}
-
-// recordNsMin is less than the time that any producer needs for a record.
-const recordNsMin = 50
-
-// sentBy returns an upper bound on the number of records that a producer has sent so far.
-func (l *load) sentBy(producer int) uint64 {
-	if l.part.has(producer) {
-		return uint64(l.producers[producer/l.part.Of].sent.Load())
-	}
-	return uint64(l.clk.now() / recordNsMin)
-}
-
 // relayLedgers copies the ledgers between all agents.
 func (s *session) relayLedgers(ctx context.Context) error {
 	return s.crew.each(ctx, func(ctx context.Context, from *member) error {

@@ -8,6 +8,7 @@ import (
 
 	"dyno/loadgen/internal/fault"
 	"dyno/loadgen/internal/timeline"
+	"dyno/loadgen/internal/verify"
 )
 
 // step is a request from a session to a load. In one process, the session calls the step's method directly. With
@@ -25,7 +26,7 @@ func init() {
 		prepareStep{}, consumeStep{}, windowStep{}, sendStep{}, sampleStep{},
 		steerStep{}, countersStep{}, drainStep{}, positionsStep{}, exportStep{}, importStep{}, verifyStep{},
 		coverageStep{}, []offsetSet{}, pipeStep{}, closeStep{}, renewStep{}, faultsStep{}, pipeEnd{},
-		pong{}, &sample{}, counters{}, &outcome{}, findings{},
+		pong{}, &sample{}, counters{}, &outcome{}, verify.Packed{},
 	} {
 		gob.Register(v)
 	}
@@ -134,14 +135,14 @@ type totals struct {
 	// connections. The two strings are the first error of a record and the first retried error.
 	Errors, Retried          map[string]int64
 	FirstError, FirstRetried string
-	Found                    liveFindings
+	Found                    verify.Live
 }
 
 func (sampleStep) apply(_ context.Context, l *load) (any, error) {
 	l.clk.adjust(l.clk.now())
 	s := gather(l.recorders, &l.scratch)
 	t := &s.Totals
-	t.Began, t.Found = l.began.Load(), l.found.get()
+	t.Began, t.Found = l.began.Load(), l.found.Sum()
 	t.Sent, t.Full = l.sentAndFull()
 	s.Waiting, s.Pauses = l.findWaiting(), l.pauses.take()
 	t.Errors, t.FirstError = l.errs.Snapshot()

@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"dyno/internal/sleep"
-	"dyno/loadgen/internal/proof"
+	"dyno/loadgen/internal/verify"
 )
 
 // modeRead is the value of Detail.Mode for a run that only reads.
@@ -39,7 +39,7 @@ func Read(ctx context.Context, cfg Config) (*Result, error) {
 	if err := s.partitionBounds(ctx); err != nil {
 		return nil, err
 	}
-	n, cpu, begun := &readCounts{}, cpuSeconds(), time.Now()
+	n, cpu, begun := &verify.Counter{Layout: s.layout}, cpuSeconds(), time.Now()
 	if err := s.readAll(ctx, n); err != nil && ctx.Err() == nil {
 		return nil, err
 	}
@@ -64,49 +64,8 @@ func (s *session) partitionBounds(ctx context.Context) (err error) {
 	return nil
 }
 
-// readCounts accumulates the counts of all clients during one call of Read.
-type readCounts struct {
-	mu    sync.Mutex
-	v     Verification // guarded by mu
-	bytes int64        // guarded by mu
-}
-
-// count verifies and counts the records fetched from one partition, which the first argument identifies.
-func (n *readCounts) count(o Offence, records []*kgo.Record) {
-	var good, foreign, bytes int64
-	for _, r := range records {
-		if r.Attrs.IsControl() {
-			continue
-		}
-		bytes += int64(len(r.Key) + len(r.Value))
-		switch h, verdict := proof.Decode(r); {
-		case verdict == proof.Foreign:
-			foreign++
-		case verdict == proof.Corrupt, int32(h.Partition) != r.Partition:
-			n.mu.Lock()
-			o.Offset, o.Producer, o.Seq = r.Offset, h.Producer, h.Seq
-			n.v.found(&n.v.Corrupted, "corrupted", o)
-			n.mu.Unlock()
-		default:
-			good++
-		}
-	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.v.Read += good
-	n.v.Foreign += foreign
-	n.bytes += bytes
-}
-
-// records returns the number of records read so far.
-func (n *readCounts) records() int64 {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.v.Read + n.v.Foreign + n.v.Corrupted - n.v.Undecodable
-}
-
 // readAll runs the reading clients and reports their progress. The first error cancels all readers.
-func (s *session) readAll(ctx context.Context, n *readCounts) error {
+func (s *session) readAll(ctx context.Context, n *verify.Counter) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	going, quit := context.WithCancel(ctx)
@@ -115,16 +74,13 @@ func (s *session) readAll(ctx context.Context, n *readCounts) error {
 		progress.Go(func() { s.reportRead(going, n) })
 	}
 	count := min(s.cfg.Consumers, len(s.lead))
-	take := func(index int32, records []*kgo.Record) { n.count(s.offence(index, 0), records) }
 	broken := func(index int32, offset int64, _ error) error {
-		n.mu.Lock()
-		defer n.mu.Unlock()
-		n.v.undecodable(s.offence(index, offset))
+		n.Undecodable(index, offset)
 		return nil
 	}
 	for i := range count {
 		readers.Go(func() {
-			r := reading{every(i, count, len(s.lead)), s.first, s.final, take, broken}
+			r := reading{every(i, count, len(s.lead)), s.first, s.final, n.Records, broken}
 			if err := s.read(ctx, r, s.cfg.Client.fetchOpts()...); err != nil {
 				cancel(err)
 			}
@@ -136,10 +92,10 @@ func (s *session) readAll(ctx context.Context, n *readCounts) error {
 	return context.Cause(ctx)
 }
 
-func (s *session) reportRead(going context.Context, n *readCounts) {
+func (s *session) reportRead(going context.Context, n *verify.Counter) {
 	total, begun, before := span(s.first, s.final), time.Now(), int64(0)
 	for sleep.For(going, collectEvery) {
-		now := n.records()
+		now := n.Total()
 		s.cfg.Progress(Progress{Phase: modeRead, Elapsed: time.Since(begun), Sent: total, Acked: now,
 			Rate: float64(now-before) / collectEvery.Seconds()})
 		before = now
@@ -147,14 +103,15 @@ func (s *session) reportRead(going context.Context, n *readCounts) {
 }
 
 // readResult builds the result of a Read.
-func (s *session) readResult(n *readCounts, begun time.Time, cpu float64) *Result {
-	records, v, cfg := n.records(), &n.v, s.cfg
+func (s *session) readResult(n *verify.Counter, begun time.Time, cpu float64) *Result {
+	found, bytes := n.Finish()
+	records, v, cfg := n.Total(), (*Verification)(found), s.cfg
 	window := time.Since(begun)
 	r := &Result{begun: begun}
 	r.Schema, r.Consumed, r.Corrupted = JSONSchema, &records, &v.Corrupted
 	r.Saturated, r.ClientCPUS = BottleneckNone, cpu
 	if window > 0 {
-		r.MsgsPerS, r.BytesPerS = float64(records)/window.Seconds(), float64(n.bytes)/window.Seconds()
+		r.MsgsPerS, r.BytesPerS = float64(records)/window.Seconds(), float64(bytes)/window.Seconds()
 	}
 	config := map[string]any{"mode": modeRead, "brokers": cfg.Brokers, "topic": cfg.Topic, "consumers": cfg.Consumers,
 		"tls": cfg.TLS.On(), "sasl": cfg.SASL.Mechanism}
@@ -197,9 +154,8 @@ func Reread(ctx context.Context, cfg Config, passes int, ready func() error) (re
 		}
 	}
 	broken := func(index int32, offset int64, _ error) error {
-		o := s.offence(index, offset)
-		return fmt.Errorf("%w: partition %d: cannot decode the batch at offset %d", ErrIncomplete, o.Partition,
-			o.Offset)
+		_, partition := s.layout.Locate(index)
+		return fmt.Errorf("%w: partition %d: cannot decode the batch at offset %d", ErrIncomplete, partition, offset)
 	}
 	for range passes {
 		if err := s.read(ctx, reading{every(0, 1, len(s.lead)), s.first, s.final, count, broken}); err != nil {

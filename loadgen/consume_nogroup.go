@@ -10,10 +10,11 @@ import (
 	"sync/atomic"
 	"time"
 
-	"dyno/internal/sleep"
-
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"dyno/internal/sleep"
+	"dyno/loadgen/internal/verify"
 )
 
 const (
@@ -85,10 +86,10 @@ type consumer struct {
 	*consumers
 	cl      *kgo.Client
 	poller  poller
-	indexes []int32   // the partitions to read
-	opts    []kgo.Opt // in addition to target.readerOpts
-	rec     *recorder // records latencies; nil if the consumer only verifies
-	audit   *auditor  // verifies records; nil without Config.VerifyLive
+	indexes []int32         // the partitions to read
+	opts    []kgo.Opt       // in addition to target.readerOpts
+	rec     *recorder       // records latencies; nil if the consumer only verifies
+	audit   *verify.Auditor // verifies records; nil without Config.VerifyLive
 }
 
 // directConsumers returns the number of consumers without a group in all processes together, and whether they measure
@@ -108,6 +109,7 @@ func startConsumers(l *load, from []int64) (*consumers, error) {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	all := &consumers{load: l, next: newPositions(1, from), cancel: cancel}
+	run := l.verifiedRun()
 	var recorders []*recorder
 	if measure {
 		recorders = l.addRecorders(l.part.count(n), seriesE2E)
@@ -116,7 +118,7 @@ func startConsumers(l *load, from []int64) (*consumers, error) {
 		partitions := every(int(id), n, len(from))
 		c := &consumer{consumers: all, indexes: partitions, poller: poller{rack: l.cfg.Client.Rack != ""}}
 		if l.cfg.VerifyLive {
-			c.audit = newAuditor(l, partitions, from)
+			c.audit = verify.NewAuditor(run, partitions, from)
 		}
 		if measure {
 			c.rec, c.opts = recorders[i%len(recorders)], l.cfg.Client.fetchOpts()
@@ -160,7 +162,7 @@ func (c *consumer) consume(ctx context.Context) {
 			if ours && errors.Is(p.Err, kerr.OffsetOutOfRange) {
 				outOfRange = append(outOfRange, index)
 			} else if ours && c.audit != nil && p.Err != nil && isWrongCRC(p.Err) {
-				c.audit.v.found(&c.audit.v.WrongCRC, "crc", c.load.offence(index, c.next[index].Load()))
+				c.audit.WrongCRC(index, c.next[index].Load())
 				wrongCRC = true
 			} else if p.Err != nil {
 				c.load.fetchErr.Note(fmt.Errorf("failed to consume partition %d: %w", p.Partition, p.Err))
@@ -179,7 +181,7 @@ func (c *consumer) consume(ctx context.Context) {
 			c.replaceClient()
 		}
 		if c.audit != nil {
-			c.audit.publish()
+			c.audit.Publish()
 		}
 		c.poller.work(ctx, fetches)
 	}
@@ -227,7 +229,7 @@ func (c *consumer) process(partition int32, records []*kgo.Record, now int64) {
 		return
 	}
 	if c.audit != nil {
-		c.audit.records(partition, records)
+		c.audit.Records(partition, records)
 	}
 	if c.rec != nil {
 		c.load.measure(c.rec, records, nil, now)
@@ -244,7 +246,7 @@ func (c *consumer) handleError(index int32, p kgo.FetchTopicPartition) {
 		return
 	}
 	if offset := c.next[index].Swap(abandoned); offset != abandoned {
-		c.audit.v.undecodable(c.load.offence(index, offset))
+		c.audit.Undecodable(index, offset)
 		c.cl.PauseFetchPartitions(map[string][]int32{p.Topic: {p.Partition}})
 	}
 }
@@ -290,9 +292,9 @@ func (c *consumer) moveTo(partition int32, to int64) {
 	case from == abandoned:
 		return
 	case c.audit != nil && to > from:
-		c.audit.skip(partition, to-from)
+		c.audit.Skip(partition, to-from)
 	case c.audit != nil && to < from:
-		c.audit.truncated(partition, to, from-to)
+		c.audit.Truncated(partition, to, from-to, c.load.clk.now())
 	}
 	c.next[partition].Store(to)
 }
@@ -303,7 +305,7 @@ func (c *consumer) checkEnds(final, acknowledged []int64) {
 	for _, p := range c.indexes {
 		next := c.next[p].Load()
 		if read := min(next, acknowledged[p]); next != abandoned && read > final[p] {
-			c.audit.truncated(p, final[p], read-final[p])
+			c.audit.Truncated(p, final[p], read-final[p], c.load.clk.now())
 		}
 	}
 }

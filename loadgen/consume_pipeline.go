@@ -17,6 +17,7 @@ import (
 	"dyno/internal/textfile"
 	"dyno/loadgen/internal/client"
 	"dyno/loadgen/internal/proof"
+	"dyno/loadgen/internal/verify"
 )
 
 // A pipeline, such as a mirror or a stream job, copies the run's records to another topic. It may put a record into any
@@ -89,24 +90,13 @@ type pipe struct {
 	cancel  context.CancelFunc
 	wg      sync.WaitGroup
 
-	// The consuming goroutine owns these fields until it ends.
-	audit   *auditor
-	highest map[route]uint64 // the highest sequence number that has arrived
+	audit *verify.Pipeline // the consuming goroutine owns it until it ends
 
 	received atomic.Int64 // different records of the run
 	gaps     atomic.Int64 // records that a later record of the same producer and partition has overtaken
 	polled   atomic.Int64 // all records
 	mu       sync.Mutex
 	next     map[int32]int64 // guarded by mu; the position in each partition of the output
-}
-
-// changedSeqMax limits the memory that a damaged sequence number can take.
-const changedSeqMax = 1 << 33
-
-// route is the way of a producer's records from a partition of the source to a partition of the output.
-type route struct {
-	producer       uint32
-	source, output int32
 }
 
 // topicIdentity tells topics apart, whatever the addresses of their clusters are.
@@ -131,9 +121,9 @@ func startPipe(ctx context.Context, l *load, source topicIdentity) (_ *pipe, not
 	if err := t.prepareClients(context.WithoutCancel(ctx)); err != nil {
 		return nil, "", err
 	}
-	p := &pipe{load: l, rec: l.addRecorders(1, seriesE2E)[0], highest: map[route]uint64{},
+	p := &pipe{load: l, rec: l.addRecorders(1, seriesE2E)[0],
 		next: map[int32]int64{}, listing: sleep.NewMutex(),
-		audit: newAuditor(l, every(0, 1, l.layout.Len()), make([]int64, l.layout.Len()))}
+		audit: verify.NewPipeline(l.verifiedRun(), out.Transforms)}
 	if p.topics, err = client.NewTopics([]string{out.Topic}, t.shared, t.witness); err != nil {
 		return nil, "", usage("%w", err)
 	}
@@ -214,13 +204,14 @@ func (p *pipe) consume(ctx context.Context) {
 			}
 			p.load.fetchErr.Note(fmt.Errorf("failed to read the output of the pipeline: %w", part.Err))
 			if part.Partition >= 0 && isUndecodable(part.Err) {
-				p.audit.v.undecodable(Offence{Topic: part.Topic, Partition: part.Partition, Offset: -1})
+				p.audit.Undecodable(part.Topic, part.Partition)
 				p.setPosition(part.Partition, abandoned)
 				p.cl.PauseFetchPartitions(map[string][]int32{part.Topic: {part.Partition}})
 			}
 		})
-		p.gaps.Store(p.audit.gaps)
-		if p.audit.publish(); fetches.NumRecords() == 0 {
+		p.gaps.Store(p.audit.Gaps())
+		p.audit.Publish()
+		if fetches.NumRecords() == 0 {
 			sleep.For(ctx, fetchRetryPause)
 		}
 	}
@@ -234,42 +225,14 @@ func (p *pipe) setPosition(partition int32, offset int64) {
 
 // process audits and measures the records of one partition of the output.
 func (p *pipe) process(records []*kgo.Record, now int64) {
-	l, a, timedFrom := p.load, p.audit, p.load.timedFrom.Load()
+	arrived, timedFrom := p.audit.Records(records), p.load.timedFrom.Load()
 	p.rec.mu.Lock()
 	defer p.rec.mu.Unlock()
-	for _, r := range records {
-		if r.Attrs.IsControl() {
-			continue
-		}
-		h, verdict := proof.Decode(r)
-		changed := verdict != proof.Intact
-		o := Offence{Topic: r.Topic, Partition: r.Partition, Offset: r.Offset, Producer: h.Producer, Seq: h.Seq}
-		source := a.parts[int32(h.Partition)]
-		known := source != nil && int(h.Producer) < l.cfg.Producers && h.Seq < l.sentBy(int(h.Producer)) &&
-			(!changed || h.Seq < changedSeqMax)
-		if h.Run != l.run {
-			a.v.Foreign++
-			continue
-		} else if !known || changed && !l.cfg.Pipeline.Transforms {
-			a.v.found(&a.v.Corrupted, "corrupted", o)
-		}
-		if !known {
-			continue
-		}
-		a.v.Read++
-		if a.sight(source, int(h.Producer), h.Seq, -1, h.Intended) == proof.Duplicate {
-			a.v.found(&a.v.Duplicated, "duplicated", o)
-			continue
-		}
-		// Records have an order only within one partition of the output.
-		if key := (route{h.Producer, source.index, r.Partition}); h.Seq < p.highest[key] {
-			a.v.found(&a.v.Reordered, "reordered", o)
-		} else {
-			p.highest[key] = h.Seq
-		}
-		p.received.Add(1)
-		if p.rec.active.Consumed++; h.Intended >= timedFrom {
-			l.recordE2E(p.rec.active, now, now-h.Intended)
+	p.received.Add(int64(len(arrived)))
+	p.rec.active.Consumed += int64(len(arrived))
+	for _, intended := range arrived {
+		if intended >= timedFrom {
+			p.load.recordE2E(p.rec.active, now, now-intended)
 		}
 	}
 }

@@ -109,11 +109,12 @@
 //	events_stalls.go          stalls and changes in the cluster
 //	clock.go, sleeper*.go     the run's clock, and sleeping until a record is due
 //	machine*.go               this machine's resource usage and pauses
-//	verify*.go                checking the records, transactions and keys that were read
+//	verify*.go                the steps of the verification, and the inputs of package verify
 //	result*.go                building the result, its parts, its violations, its table, its JSON and its files
 //
 // The internal packages are login (TLS and SASL settings), client (topic administration and client diagnostics), proof
-// (the record header and the ledger of outcomes), shape (size mixes, rate curves and weights), fault (running commands
-// and measuring their effects), learn (sampling topics and fitting a workload), timeline (the log of events), rpc
-// (calls to an agent) and nullsink (the fake broker that measures the generator's capacity).
+// (the record header and the ledger of outcomes), verify (checking the records, transactions and keys that were read),
+// shape (size mixes, rate curves and weights), fault (running commands and measuring their effects), learn (sampling
+// topics and fitting a workload), timeline (the log of events), rpc (calls to an agent) and nullsink (the fake broker
+// that measures the generator's capacity).
 package loadgen

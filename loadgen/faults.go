@@ -145,42 +145,7 @@ func (s *session) faultResults(v *Verification) []FaultResult {
 		}
 	}
 	if v != nil {
-		fault.Apportion(results, v.harms, fault.Harm{Lost: v.Lost, Duplicated: v.Duplicated})
+		fault.Apportion(results, v.result().Harms(), fault.Harm{Lost: v.Lost, Duplicated: v.Duplicated})
 	}
 	return results
-}
-
-// notePassed remembers, for each fault, the last record that was read and belongs to the fault's period. It counts a
-// duplicate for its fault.
-func (a *auditor) notePassed(p *partitionAudit, seat int, seq uint64, intended int64, duplicate bool) {
-	n := len(a.load.cfg.Faults)
-	if n == 0 || a.load.timedFrom.Load() == never { // The times of the faults arrive with the window.
-		return
-	}
-	i := a.load.faultTimes.Load().Blame(intended)
-	if duplicate {
-		a.v.harm(i).Duplicated++
-		return
-	}
-	if p.passed == nil {
-		p.passed = make([]uint64, n*len(p.seen))
-	}
-	p.passed[seat*n+i] = max(p.passed[seat*n+i], seq)
-}
-
-// noteLost counts a lost record for the fault in whose period the next record was sent.
-func (a *auditor) noteLost(p *partitionAudit, seat int, seq uint64) {
-	if n := len(a.load.cfg.Faults); p.passed != nil {
-		if i := slices.IndexFunc(p.passed[seat*n:][:n], func(last uint64) bool { return last > seq }); i >= 0 {
-			a.v.harm(i).Lost++
-		}
-	}
-}
-
-// harm returns the counts of one fault.
-func (v *Verification) harm(i int) *fault.Harm {
-	for len(v.harms) <= i {
-		v.harms = append(v.harms, fault.Harm{})
-	}
-	return &v.harms[i]
 }

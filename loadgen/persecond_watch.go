@@ -1,9 +1,6 @@
 package loadgen
 
-import (
-	"sync"
-	"time"
-)
+import "time"
 
 // Second describes a running load after one of its seconds; see Config.Watch.
 type Second struct {
@@ -98,40 +95,4 @@ func (s *session) due(iv *interval) int64 {
 	usual := 2 * time.Duration(s.tally.total[seriesResponse].ValueAtPercentile(10))
 	onTheirWay := func(m moment) int64 { return m.waiting.above(-1) - m.waiting.above(usual) }
 	return max(0, due-onTheirWay(s.live.now)+onTheirWay(s.live.before))
-}
-
-// liveFindings is what the live verification has found so far.
-type liveFindings struct {
-	Read, Duplicated, Reordered, Corrupted, Truncated int64
-	// Gaps counts the records that the consumers have passed without finding them. That includes the records that were
-	// never stored or committed.
-	Gaps int64
-}
-
-func (f *liveFindings) add(o liveFindings, sign int64) {
-	*f = liveFindings{f.Read + sign*o.Read, f.Duplicated + sign*o.Duplicated, f.Reordered + sign*o.Reordered,
-		f.Corrupted + sign*o.Corrupted, f.Truncated + sign*o.Truncated, f.Gaps + sign*o.Gaps}
-}
-
-// findingsBoard sums up the findings of the auditors of a process.
-type findingsBoard struct {
-	mu  sync.Mutex
-	sum liveFindings // guarded by mu
-}
-
-func (b *findingsBoard) get() liveFindings {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.sum
-}
-
-// publish makes the auditor's findings visible during the run.
-func (a *auditor) publish() {
-	v, board := &a.v, &a.load.found
-	now := liveFindings{v.Read, v.Duplicated, v.Reordered, v.Corrupted + v.WrongCRC + v.Retimed, v.Truncated, a.gaps}
-	board.mu.Lock()
-	defer board.mu.Unlock()
-	board.sum.add(now, 1)
-	board.sum.add(a.published, -1)
-	a.published = now
 }

@@ -16,6 +16,7 @@ import (
 	"dyno/loadgen/internal/fault"
 	"dyno/loadgen/internal/proof"
 	"dyno/loadgen/internal/shape"
+	"dyno/loadgen/internal/verify"
 )
 
 // target is what every client of a run needs in order to reach the topics.
@@ -76,7 +77,7 @@ type load struct {
 	pipe     *pipe      // nil unless this process reads the output of a pipeline
 	gate     gate       // pauses the consumers while a backlog is built
 	fetchErr client.Errors
-	found    findingsBoard
+	found    verify.Board
 
 	samples  []byte // on an agent, the encoded samples until the plan arrives
 	ledgers  importedLedgers

@@ -1,17 +1,16 @@
 package loadgen
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"dyno/loadgen/internal/proof"
+	"dyno/loadgen/internal/verify"
 )
 
 // checkedKeysMax limits the keys of all topics whose last values are verified. Each key takes 8 bytes.
@@ -89,13 +88,6 @@ func (l *load) lastValuesOf(topic int) proof.LastValues {
 	return l.lastValues[topic]
 }
 
-// keyNumber returns the number of a generated key. It returns false for any other key, or a key outside the table.
-func keyNumber(key []byte, table proof.LastValues) (int, bool) {
-	digits, generated := bytes.CutPrefix(key, []byte("key-"))
-	n, err := strconv.ParseUint(string(digits), 10, 31)
-	return int(n), generated && len(key) == keyBytes && err == nil && int(n) < len(table)
-}
-
 // keyUpdate is a record that was sent to a compacted topic.
 type keyUpdate struct {
 	table     proof.LastValues
@@ -116,7 +108,7 @@ func (u keyUpdate) settle(outcome transactionOutcome) {
 // noteUpdate notes the outcome of a record if its topic is compacted. The produce callbacks call it.
 func (p *producer) noteUpdate(s *slot, fate proof.Fate) {
 	table := p.load.lastValues[p.load.layout.TopicOf(p.first+s.part)]
-	key, tracked := keyNumber(s.rec.Key, table)
+	key, tracked := verify.KeyNumber(s.rec.Key, table)
 	if !tracked || fate == proof.Failed {
 		return
 	}
@@ -130,41 +122,6 @@ func (p *producer) noteUpdate(s *slot, fate proof.Fate) {
 		u.settle(committed)
 	default:
 		u.settle(undecided)
-	}
-}
-
-// seeKey notes a record that was read from a compacted partition. The last argument is false if the record belongs to
-// another writer.
-func (a *auditor) seeKey(p *partitionAudit, r *kgo.Record, h proof.Header, own bool) {
-	if key, tracked := keyNumber(r.Key, p.lastValues); tracked {
-		stored := own && a.load.ledgerOf(int(h.Producer), p.index).Certain(h.Seq)
-		p.lastValues.See(key, proof.NewUpdate(h, r.Offset, r.Value == nil), stored)
-	}
-}
-
-// checkKeys checks the last value of every key of a topic, after all partitions of the topic have been read.
-func (a *auditor) checkKeys(topic int, table proof.LastValues) {
-	v, name := &a.v, make([]byte, keyBytes)
-	from, _ := a.load.layout.Range(topic)
-	for key := range table {
-		state, offset := table.State(key)
-		if state != proof.KeyUnused {
-			v.Keys++
-		}
-		if state == proof.KeyUnused || state == proof.KeyCorrect {
-			continue
-		}
-		putKey(name, int32(key))
-		o := a.load.offence(from+a.load.partitionOfKey(topic, key), offset)
-		o.Key = string(name)
-		switch state {
-		case proof.KeyStale:
-			v.found(&v.Stale, "stale", o)
-		case proof.KeyResurrected:
-			v.found(&v.Resurrected, "resurrected", o)
-		default:
-			v.found(&v.Lost, "lost", o)
-		}
 	}
 }
 

@@ -6,7 +6,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"dyno/loadgen/internal/client"
 	"dyno/loadgen/internal/proof"
+	"dyno/loadgen/internal/verify"
 )
 
 // keyedRecord returns a record of key 1 with the given sequence number, at that number plus 11.
@@ -21,6 +23,21 @@ func keyedRecord(seq int, tombstone bool) *kgo.Record {
 	h.Tag(1)
 	h.Stamp(s.value, s.rec.Key, 0)
 	return &s.rec
+}
+
+// compactingProducer returns a producer that has sent the given number of records to a compacted partition.
+func compactingProducer(sent int) *producer {
+	p := &producer{ledger: proof.NewLedger(1)}
+	p.sent.Store(int64(sent))
+	for range sent {
+		p.ledger.Next(0)
+	}
+	cfg := &Config{Producers: 1, Verify: true, Workload: Workload{Keys: Keys{Count: 3}}}
+	p.load = &load{run: 1, part: part{0, 1}, producers: []*producer{p}}
+	p.load.facts = []topicFacts{{Made: true, Compacted: true}}
+	p.load.target = target{cfg: cfg, layout: client.NewLayout([]string{"t"}, []int{1})}
+	p.load.trackLastValues()
+	return p
 }
 
 // Each case writes one key. The letters are v for a value and t for a tombstone, in upper case if the outcome of the
@@ -48,23 +65,20 @@ func TestLastValueOfAKey(t *testing.T) {
 		"older unknown value":          {"Vv", []int{0}, 0, "stale"},
 		"unknown tombstone cleaned":    {"vT", nil, 0, ""},
 	} {
-		a, ledger := auditorOf(Config{Verify: true, Workload: Workload{Keys: Keys{Count: 3}}}, len(c.written))
-		l, p := a.load, a.load.producers[0]
-		l.facts[0].Compacted, p.load = true, l
-		l.trackLastValues()
-		a = newAuditor(l, []int32{0}, []int64{11})
+		p := compactingProducer(len(c.written))
+		a := verify.NewAuditor(p.load.verifiedRun(), []int32{0}, []int64{11})
 		var records []*kgo.Record
 		for seq, kind := range c.written {
 			fate := map[bool]proof.Fate{true: proof.Unknown, false: proof.Acked}[kind == 'V' || kind == 'T']
 			records = append(records, keyedRecord(seq, kind == 't' || kind == 'T'))
-			ledger.Settle(0, uint64(seq), fate)
+			p.ledger.Settle(0, uint64(seq), fate)
 			p.noteUpdate(&slot{rec: *records[seq], seq: uint64(seq)}, fate)
 		}
 		for _, seq := range c.read {
 			records[seq].Offset += c.shift
-			a.records(0, records[seq:seq+1])
+			a.Records(0, records[seq:seq+1])
 		}
-		v := a.finish()
+		v := a.Finish(false)
 		if v.Keys != 1 {
 			t.Errorf("%s: %d keys were checked", name, v.Keys)
 		}
@@ -73,11 +87,11 @@ func TestLastValueOfAKey(t *testing.T) {
 }
 
 // checkOffence checks that a verification has found only offences of the given kind, and that they are a violation.
-func checkOffence(t *testing.T, name string, found *Verification, kind string) {
+func checkOffence(t *testing.T, name string, found *verify.Result, kind string) {
 	t.Helper()
 	v := &Verification{}
-	v.add(found)
-	v.findTorn()
+	v.result().Add(found)
+	v.result().FindTorn()
 	violation := (&Result{Detail: Detail{Verification: v}}).Violation()
 	if (violation == "") != (kind == "") || (len(v.Offences) == 0) != (kind == "") {
 		t.Errorf("%s: want %q, got the violation %q: %+v", name, kind, violation, v)

@@ -1,18 +1,13 @@
 package loadgen
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io"
-	"maps"
-	"slices"
 	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
-
-	"dyno/loadgen/internal/proof"
 )
 
 // These are the values of Config.Isolation.
@@ -100,50 +95,4 @@ func (c *commitLatencies) record(ns int64) {
 		c.h = newHist()
 	}
 	_ = c.h.RecordValue(min(max(ns, 0), histHigh)) // the value is within the histogram's range
-}
-
-// transactionID identifies a transaction within a run.
-type transactionID struct {
-	Producer uint32
-	Number   uint64
-}
-
-// visibility counts the records of a transaction with an unknown outcome that were read, and that were missing.
-type visibility struct{ Present, Absent int64 }
-
-// noteUndecided adds to the counts of a transaction with an unknown outcome.
-func (v *Verification) noteUndecided(id transactionID, more visibility) {
-	if v.undecided == nil {
-		v.undecided = map[transactionID]visibility{}
-	}
-	sum := v.undecided[id]
-	v.undecided[id] = visibility{sum.Present + more.Present, sum.Absent + more.Absent}
-}
-
-// checkUncommitted finds the records that were read although their transactions are not known to be committed. The
-// last argument names their partition and producer.
-func (v *Verification) checkUncommitted(ledger *proof.Partition, seen *proof.Sightings, o Offence) {
-	for _, span := range ledger.Uncommitted {
-		for o.Seq = span.From; o.Seq < span.To; o.Seq++ {
-			switch {
-			case !seen.Has(o.Seq):
-			case span.Aborted:
-				v.found(&v.Aborted, "aborted", o)
-			default:
-				v.noteUndecided(transactionID{o.Producer, span.Transaction}, visibility{Present: 1})
-			}
-		}
-	}
-}
-
-// findTorn counts the transactions that are only partly visible. A transaction spans partitions, so v must hold the
-// findings of all partitions.
-func (v *Verification) findTorn() {
-	for _, id := range slices.SortedFunc(maps.Keys(v.undecided), func(a, b transactionID) int {
-		return cmp.Or(cmp.Compare(a.Producer, b.Producer), cmp.Compare(a.Number, b.Number))
-	}) {
-		if n := v.undecided[id]; n.Present > 0 && n.Absent > 0 {
-			v.found(&v.Torn, "torn", Offence{Partition: -1, Offset: -1, Producer: id.Producer, Seq: id.Number})
-		}
-	}
 }

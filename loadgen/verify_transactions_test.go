@@ -4,50 +4,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
-
-	"dyno/loadgen/internal/proof"
 )
-
-// The records 0 and 1 are committed, 2 and 3 are aborted, 4 and 5 have an unknown outcome, and 6 is committed.
-func TestTransactionsAreAtomic(t *testing.T) {
-	for name, c := range map[string]struct {
-		read []uint64
-		want string // the kind of the offence
-	}{
-		"unknown is absent":  {[]uint64{0, 1, 6}, ""},
-		"unknown is present": {[]uint64{0, 1, 4, 5, 6}, ""},
-		"lost":               {[]uint64{0, 1}, "lost"},
-		"duplicated":         {[]uint64{0, 1, 1, 6}, "duplicated"},
-		"reordered":          {[]uint64{1, 0, 6}, "reordered"},
-		"aborted":            {[]uint64{0, 1, 3, 6}, "aborted"},
-		"torn":               {[]uint64{0, 1, 4, 6}, "torn"},
-	} {
-		for _, live := range []bool{false, true} {
-			a, ledger := auditorOf(Config{VerifyLive: live}, 7)
-			for seq := range uint64(7) {
-				ledger.Settle(0, seq, proof.Acked)
-			}
-			ledger.Parts[0].Uncommitted = []proof.Span{{From: 2, To: 4, Transaction: 1, Aborted: true},
-				{From: 4, To: 6, Transaction: 2}}
-			a.records(0, stamped(c.read...))
-			checkOffence(t, name, a.finish(), c.want)
-		}
-	}
-}
-
-// A transaction is torn if one partition shows all of its records and another partition shows none.
-func TestTornAcrossPartitions(t *testing.T) {
-	sum := &Verification{}
-	for _, read := range [][]uint64{{0}, nil} {
-		a, ledger := auditorOf(Config{}, 1)
-		ledger.Settle(0, 0, proof.Acked)
-		ledger.Parts[0].Uncommitted = []proof.Span{{To: 1}}
-		a.records(0, stamped(read...))
-		checkOffence(t, "one partition", a.finish(), "")
-		sum.add(&a.v)
-	}
-	checkOffence(t, "both partitions", sum, "torn")
-}
 
 func TestBadTransactionsAndCompaction(t *testing.T) {
 	compact := func(c Config) Config {
