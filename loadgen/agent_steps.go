@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"dyno/loadgen/internal/consume"
 	"dyno/loadgen/internal/fault"
 	"dyno/loadgen/internal/timeline"
 	"dyno/loadgen/internal/verify"
@@ -25,7 +26,7 @@ func init() {
 		samplesStep{}, planStep{}, pingStep{}, finishStep{}, checkStep{},
 		prepareStep{}, consumeStep{}, windowStep{}, sendStep{}, sampleStep{},
 		steerStep{}, countersStep{}, drainStep{}, positionsStep{}, exportStep{}, importStep{}, verifyStep{},
-		coverageStep{}, []offsetSet{}, pipeStep{}, closeStep{}, renewStep{}, faultsStep{}, pipeEnd{},
+		coverageStep{}, []consume.OffsetSet{}, pipeStep{}, closeStep{}, renewStep{}, faultsStep{}, pipeEnd{},
 		pong{}, &sample{}, counters{}, &outcome{}, verify.Packed{},
 	} {
 		gob.Register(v)
@@ -69,25 +70,22 @@ func (p prepareStep) apply(ctx context.Context, l *load) (_ any, err error) {
 // reply is a note for the user, or nil.
 type consumeStep struct {
 	From   []int64
-	Source topicIdentity // of the first topic, for a pipeline
+	Source consume.TopicIdentity // of the first topic, for a pipeline
 }
 
 func (c consumeStep) apply(ctx context.Context, l *load) (_ any, err error) {
 	if l.cfg.piped() {
 		note := ""
 		if l.verifierOf(0) == l.part.Index {
-			l.pipe, note, err = startPipe(ctx, l, c.Source)
+			note, err = l.startPipe(ctx, c.Source)
 		}
 		return note, err
 	}
-	l.gate.set(l.cfg.FromStart) // such consumers begin with the window
-	if l.cons, err = startConsumers(l, c.From); err != nil || l.cfg.Groups == 0 {
+	l.gate.Set(l.cfg.FromStart) // such consumers begin with the window
+	if err := l.startDirect(c.From); err != nil || l.cfg.Groups == 0 {
 		return nil, err
 	}
-	if l.groups, err = startGroups(l, c.From); err != nil {
-		return nil, err
-	}
-	return nil, l.groups.awaitJoined(ctx)
+	return nil, l.joinGroups(ctx, c.From)
 }
 
 // windowStep fixes the times of the warm-up and the timed window on the run's clock. End is 0 if Config.Records ends
@@ -176,7 +174,7 @@ func (s steerStep) apply(_ context.Context, l *load) (any, error) {
 	if s.End != l.win.end.Load() {
 		l.setEnd(s.End)
 	}
-	l.gate.set(s.Paused)
+	l.gate.Set(s.Paused)
 	l.silent.Store(s.Silent)
 	return nil, nil
 }
@@ -216,7 +214,7 @@ type positionsStep struct{ Groups bool }
 
 func (p positionsStep) apply(_ context.Context, l *load) (any, error) {
 	if p.Groups {
-		return l.groups.next.snapshot(), nil
+		return l.groups.Positions(), nil
 	}
-	return l.cons.next.snapshot(), nil
+	return l.cons.Positions(), nil
 }

@@ -106,17 +106,3 @@ func (t *target) fetchOpts() []kgo.Opt {
 		kgo.FetchMaxPartitionBytes(partitionFetchBytes),
 	)
 }
-
-// readerOpts returns the options of a client that reads the partitions with the given indexes, without a group. The
-// last argument holds the offset of every partition at which reading starts.
-func (t *target) readerOpts(indexes []int32, from []int64) []kgo.Opt {
-	at := map[string]map[int32]kgo.Offset{}
-	for _, index := range indexes {
-		topic, partition := t.layout.Locate(index)
-		if at[topic] == nil {
-			at[topic] = map[int32]kgo.Offset{}
-		}
-		at[topic][partition] = kgo.NewOffset().At(from[index])
-	}
-	return append(t.fetchOpts(), kgo.ConsumePartitions(at), kgo.ConsumeResetOffset(kgo.NoResetOffset()))
-}

@@ -271,7 +271,7 @@ type Sender interface {
 // Errors that callers can test for with errors.Is.
 var (
 	// ErrUsage means that the configuration or a workload file is invalid. Nothing was sent.
-	ErrUsage = errors.New("usage")
+	ErrUsage = client.ErrUsage
 	// ErrUnreachable means that no broker responded, or that the topic could not be used.
 	ErrUnreachable = client.ErrUnreachable
 	// ErrRefused is the error that a Sender passes to the promise callback if a record was not stored.
@@ -279,7 +279,7 @@ var (
 	// ErrNothingAcked means that records were sent but none was acknowledged.
 	ErrNothingAcked = errors.New("no record was acknowledged")
 	// ErrIncomplete means that some records below the end offsets could not be read.
-	ErrIncomplete = errors.New("reading incomplete")
+	ErrIncomplete = client.ErrIncomplete
 	// ErrInterrupted means that the context was cancelled before the timed window ended. The result covers the records
 	// sent until then.
 	ErrInterrupted = errors.New("interrupted before the end of the window")

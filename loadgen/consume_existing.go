@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"dyno/internal/sleep"
+	"dyno/loadgen/internal/consume"
 	"dyno/loadgen/internal/verify"
 )
 
@@ -80,8 +81,9 @@ func (s *session) readAll(ctx context.Context, n *verify.Counter) error {
 	}
 	for i := range count {
 		readers.Go(func() {
-			r := reading{every(i, count, len(s.lead)), s.first, s.final, n.Records, broken}
-			if err := s.read(ctx, r, s.cfg.Client.fetchOpts()...); err != nil {
+			r := consume.Range{Indexes: every(i, count, len(s.lead)), From: s.first, To: s.final, Take: n.Records,
+				Broken: broken}
+			if err := s.reader().Read(ctx, r, s.cfg.Client.fetchOpts()...); err != nil {
 				cancel(err)
 			}
 		})
@@ -157,8 +159,9 @@ func Reread(ctx context.Context, cfg Config, passes int, ready func() error) (re
 		_, partition := s.layout.Locate(index)
 		return fmt.Errorf("%w: partition %d: cannot decode the batch at offset %d", ErrIncomplete, partition, offset)
 	}
+	all := consume.Range{Indexes: every(0, 1, len(s.lead)), From: s.first, To: s.final, Take: count, Broken: broken}
 	for range passes {
-		if err := s.read(ctx, reading{every(0, 1, len(s.lead)), s.first, s.final, count, broken}); err != nil {
+		if err := s.reader().Read(ctx, all); err != nil {
 			return records, cmp.Or(context.Cause(ctx), err) // report an interruption as such, not as ErrIncomplete
 		}
 	}

@@ -6,10 +6,11 @@ import (
 	"fmt"
 	"time"
 
-	"dyno/internal/sleep"
-	"dyno/loadgen/internal/proof"
-
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"dyno/internal/sleep"
+	"dyno/loadgen/internal/consume"
+	"dyno/loadgen/internal/proof"
 )
 
 // awaitConsumers waits for the live consumers to read all records. It returns the end offsets that they have reached,
@@ -93,9 +94,25 @@ func (s *session) readable() int64 {
 	return s.tally.sum.Acked
 }
 
-// measure counts the run's records and records their end-to-end latencies. The records at the offsets in
-// seen have been consumed before. The consumer takes up the first record at the time now.
-func (l *load) measure(rec *recorder, records []*kgo.Record, seen offsetSet, now int64) {
+// consumerMeter records what one live consumer reads. It implements consume.Meter.
+type consumerMeter struct {
+	load *load
+	rec  *recorder
+}
+
+// addMeters returns the meters of n consumers.
+func (l *load) addMeters(n int) []consumerMeter {
+	recorders := l.addRecorders(n, seriesE2E)
+	meters := make([]consumerMeter, n)
+	for i := range meters {
+		meters[i] = consumerMeter{l, recorders[i%len(recorders)]}
+	}
+	return meters
+}
+
+// Records counts the run's records and records their end-to-end latencies.
+func (m consumerMeter) Records(records []*kgo.Record, seen consume.OffsetSet, now int64) {
+	l, rec := m.load, m.rec
 	timedFrom := l.timedFrom.Load()
 	rec.mu.Lock()
 	defer rec.mu.Unlock()
@@ -107,7 +124,7 @@ func (l *load) measure(rec *recorder, records []*kgo.Record, seen offsetSet, now
 	for i, r := range records {
 		switch h := proof.Peek(r); {
 		case h.Run != l.run || r.Attrs.IsControl():
-		case seen.has(r.Offset):
+		case seen.Has(r.Offset):
 			e.Redelivered++
 		default:
 			e.Consumed++
@@ -115,6 +132,29 @@ func (l *load) measure(rec *recorder, records []*kgo.Record, seen offsetSet, now
 			if h.Intended >= timedFrom && h.Intended <= now+int64(time.Second) {
 				l.recordE2E(e, now, now+int64(i)*int64(l.cfg.Client.ProcessingTime)-h.Intended)
 			}
+		}
+	}
+}
+
+// Expired counts offsets that retention has deleted.
+func (m consumerMeter) Expired(offsets int64) { m.rec.count(&counts{Expired: offsets}) }
+
+// Paused counts a pause that ends in the timed window or later.
+func (m consumerMeter) Paused(from, to int64) {
+	if to >= m.load.timedFrom.Load() {
+		m.rec.count(&counts{Pauses: 1, PauseMax: to - from})
+	}
+}
+
+// arrived counts the records that a pipeline has delivered, and records their end-to-end latencies.
+func (m consumerMeter) arrived(intended []int64, now int64) {
+	timedFrom := m.load.timedFrom.Load()
+	m.rec.mu.Lock()
+	defer m.rec.mu.Unlock()
+	m.rec.active.Consumed += int64(len(intended))
+	for _, at := range intended {
+		if at >= timedFrom {
+			m.load.recordE2E(m.rec.active, now, now-at)
 		}
 	}
 }

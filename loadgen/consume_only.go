@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"dyno/internal/sleep"
+	"dyno/loadgen/internal/consume"
 )
 
 // modeConsume is the value of Detail.Mode with Config.ConsumeOnly.
@@ -46,13 +47,13 @@ func (c *Config) validateConsumeOnly() error {
 const clockErrorMax = 50 * time.Millisecond
 
 // measureForeign counts the records that other clients wrote. Their latency counts from their timestamps.
-func (l *load) measureForeign(e *epoch, records []*kgo.Record, seen offsetSet, now int64) {
+func (l *load) measureForeign(e *epoch, records []*kgo.Record, seen consume.OffsetSet, now int64) {
 	timed := now >= l.timedFrom.Load() && now <= l.win.end.Load() && !l.stopped.Load()
 	wall := l.clk.stamp(now)
 	for _, r := range records {
 		switch {
 		case r.Attrs.IsControl():
-		case seen.has(r.Offset):
+		case seen.Has(r.Offset):
 			e.Redelivered++
 		default:
 			e.Consumed++

@@ -101,7 +101,7 @@
 //	generator_capacity.go     measuring the generator's own maximum rate
 //	agent*.go                 the session's loads, the requests that it makes of them, and the agent's side
 //	produce*.go               one producer: its hot path, buffers, schedule, partitioner, acks and transactions
-//	consume*.go               reading during the run, through a pipeline or between fixed offsets; func Read; the lag
+//	consume*.go               starting and measuring the consumers; the lag, the backlog and pipelines; func Read
 //	throughput.go             the end offsets at the start and the end of the timed window, which give the throughput
 //	latency_histograms.go     histograms and counts
 //	persecond*.go             each second's sample, the series, the waiting records, and Config.Watch
@@ -113,8 +113,8 @@
 //	result*.go                building the result, its parts, its violations, its table, its JSON and its files
 //
 // The internal packages are login (TLS and SASL settings), client (topic administration and client diagnostics), proof
-// (the record header and the ledger of outcomes), verify (checking the records, transactions and keys that were read),
-// shape (size mixes, rate curves and weights), fault (running commands and measuring their effects), learn (sampling
-// topics and fitting a workload), timeline (the log of events), rpc (calls to an agent) and nullsink (the fake broker
-// that measures the generator's capacity).
+// (the record header and the ledger of outcomes), consume (the clients that read), verify (checking the records,
+// transactions and keys that were read), shape (size mixes, rate curves and weights), fault (running commands and
+// measuring their effects), learn (sampling topics and fitting a workload), timeline (the log of events), rpc (calls to
+// an agent) and nullsink (the fake broker that measures the generator's capacity).
 package loadgen

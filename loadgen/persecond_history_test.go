@@ -35,16 +35,6 @@ func TestHistoryOfWeek(t *testing.T) {
 	}
 }
 
-func TestOffsetSet(t *testing.T) {
-	var s offsetSet
-	for _, run := range []offsetRun{{10, 20}, {40, 50}, {20, 25}, {0, 5}, {45, 60}} {
-		s = s.with(run)
-	}
-	if len(s) != 3 || s.count(offsetRun{0, 100}) != 40 || !s.has(24) || s.has(25) || s.has(7) || s.has(60) {
-		t.Errorf("the set is %v", s)
-	}
-}
-
 func TestOutliers(t *testing.T) {
 	for want, millis := range map[int][]int64{-1: {1, 3, 4}, 0: {31, 1, 2}, 1: {100, 250}, 2: {1, 1, 7}} {
 		b := &Breakdown{}

@@ -11,6 +11,7 @@ import (
 
 	"dyno/internal/dialer"
 	"dyno/loadgen/internal/client"
+	"dyno/loadgen/internal/consume"
 	"dyno/loadgen/internal/fault"
 	"dyno/loadgen/internal/replicas"
 	"dyno/loadgen/internal/timeline"
@@ -236,7 +237,7 @@ func (s *session) startConsumers(ctx context.Context) (err error) {
 	}
 	step := consumeStep{From: s.first}
 	if s.topics != nil {
-		step.Source = identityOf(s.topics)
+		step.Source = consume.IdentityOf(s.topics)
 	}
 	return ask(ctx, s.crew, step, func(_ *member, note string) {
 		if note != "" {

@@ -13,6 +13,7 @@ import (
 	"dyno/internal/dialer"
 	"dyno/internal/sleep"
 	"dyno/loadgen/internal/client"
+	"dyno/loadgen/internal/consume"
 	"dyno/loadgen/internal/fault"
 	"dyno/loadgen/internal/proof"
 	"dyno/loadgen/internal/shape"
@@ -72,10 +73,10 @@ type load struct {
 	commits    commitLatencies
 	lastValues []proof.LastValues // by topic; nil unless the run verifies a compacted topic
 
-	cons     *consumers // the consumers without a group; nil if there are none
-	groups   *groups    // nil without Config.Groups
-	pipe     *pipe      // nil unless this process reads the output of a pipeline
-	gate     gate       // pauses the consumers while a backlog is built
+	cons     *consume.Direct // the consumers without a group; nil if there are none
+	groups   *consume.Groups // nil without Config.Groups
+	pipe     *consume.Pipe   // nil unless this process reads the output of a pipeline
+	gate     consume.Gate    // pauses the consumers while a backlog is built
 	fetchErr client.Errors
 	found    verify.Board
 
@@ -131,9 +132,9 @@ func (l *load) close() {
 		}
 	}
 	l.pauses.close()
-	l.cons.close()
-	l.groups.close()
-	l.pipe.close()
+	l.cons.Close()
+	l.groups.Close()
+	l.pipe.Close()
 }
 
 // openWindow sets the start and the end of the warm-up and the timed window.
@@ -184,7 +185,7 @@ func (l *load) send(ctx context.Context) error {
 	}
 	l.began.CompareAndSwap(0, l.clk.now())
 	if l.cfg.FromStart {
-		l.gate.set(false)
+		l.gate.Set(false)
 	}
 	var wg sync.WaitGroup
 	errs := make([]error, len(l.producers))

@@ -126,8 +126,8 @@ type verifyStep struct {
 func (v verifyStep) apply(ctx context.Context, l *load) (_ any, err error) {
 	var found *verify.Result
 	if l.pipe != nil {
-		l.pipe.close()
-		found = l.pipe.audit.Finish(v.Unfinished)
+		l.pipe.Close()
+		found = l.pipe.Findings(v.Unfinished)
 	} else if l.cfg.piped() {
 		found = &verify.Result{}
 	} else if l.cfg.VerifyLive {
@@ -151,7 +151,7 @@ func (l *load) verifierOf(index int32) int {
 
 // finishLive stops the live consumers and sums up their findings.
 func (l *load) finishLive(ctx context.Context, final, acked []int64, unfinished bool) (_ *verify.Result, err error) {
-	l.cons.close()
+	l.cons.Close()
 	// Unless a partition was truncated, the end offsets must cover every acknowledged record that the consumers read.
 	// At acks=1 a record can become visible after the final offsets were listed, so list them again if necessary.
 	if beyond(acked, final) > 0 {
@@ -161,19 +161,10 @@ func (l *load) finishLive(ctx context.Context, final, acked []int64, unfinished 
 			return nil, fmt.Errorf("%w: failed to list the end offsets: %w", ErrIncomplete, err)
 		}
 	}
-	v := &verify.Result{}
-	for _, c := range l.cons.list {
-		c.checkEnds(final, acked)
-		v.Add(c.audit.Finish(unfinished))
-	}
-	return v, nil
+	return l.cons.Findings(final, acked, unfinished), nil
 }
 
 // readBack reads this process's partitions after the window, and checks each record.
-//
-// After a batch with a wrong CRC, a second client reads the rest of the partition without checking CRCs. The checksum
-// in each record then shows which records are damaged. No client can read past a batch that cannot be decoded. Such a
-// batch counts as corrupted, and the acknowledged records from there to the end of the partition count as lost.
 func (l *load) readBack(ctx context.Context, from, to []int64) (*verify.Result, error) {
 	to, err := l.sealEnds(ctx, to)
 	if err == nil {
@@ -187,31 +178,9 @@ func (l *load) readBack(ctx context.Context, from, to []int64) (*verify.Result, 
 		opts = append(opts, readCommitted)
 	}
 	indexes := every(l.part.Index, l.part.Of, len(from))
-	a := verify.NewAuditor(l.verifiedRun(), indexes, from)
-	r := reading{indexes: indexes, from: slices.Clone(from), to: to}
-	r.take = func(index int32, records []*kgo.Record) {
-		a.Records(index, records)
-		l.verified.Add(int64(len(records)))
+	found, err := l.reader().Audit(ctx, l.verifiedRun(), indexes, from, to, &l.verified, opts...)
+	if errors.Is(err, kerr.OffsetOutOfRange) {
+		err = fmt.Errorf("%w (if retention deleted the records, verify during the run with --verify-live)", err)
 	}
-	var again []int32
-	r.broken = func(index int32, offset int64, cause error) error {
-		if !isWrongCRC(cause) {
-			a.Undecodable(index, offset)
-			return nil
-		}
-		a.WrongCRC(index, offset)
-		again, r.from[index] = append(again, index), offset
-		return nil
-	}
-	if err = l.read(ctx, r, opts...); err == nil && len(again) > 0 {
-		r.indexes = again
-		err = l.read(ctx, r, append(opts, kgo.DisableFetchCRCValidation())...)
-	}
-	if err != nil {
-		if errors.Is(err, kerr.OffsetOutOfRange) {
-			err = fmt.Errorf("%w (if retention deleted the records, verify during the run with --verify-live)", err)
-		}
-		return nil, err
-	}
-	return a.Finish(false), nil
+	return found, err
 }

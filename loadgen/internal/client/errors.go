@@ -16,6 +16,12 @@ import (
 // ErrUnreachable means that no broker responded, or that the topic could not be used.
 var ErrUnreachable = errors.New("cannot reach the cluster")
 
+// ErrUsage means that the user's settings are invalid.
+var ErrUsage = errors.New("usage")
+
+// ErrIncomplete means that the records could not be read to their end.
+var ErrIncomplete = errors.New("reading incomplete")
+
 // isTimeout reports whether err is a timeout or a cancellation, which does not reveal the underlying cause.
 func isTimeout(err error) bool {
 	var network net.Error

@@ -1,4 +1,4 @@
-package loadgen
+package consume
 
 import (
 	"context"
@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"dyno/internal/sleep"
+	"dyno/loadgen/internal/client"
 	"dyno/loadgen/internal/timeline"
 )
 
@@ -28,21 +29,29 @@ const (
 var errNoConsumerProtocol = errors.New("the cluster does not offer the group protocol consumer (KIP-848): omit " +
 	"--group-protocol")
 
-// groupIDs returns the ids of all groups of a run, topic by topic.
-func groupIDs(cfg *Config, run uint64) (ids []string) {
-	for topic := range cfg.topicCount() {
-		for group := range cfg.Groups {
-			ids = append(ids, fmt.Sprintf("%s-%08x-%d-%d", cfg.GroupPrefix, uint32(run), topic, group))
-		}
-	}
-	return ids
+// GroupOptions describes the consumer groups of a run.
+type GroupOptions struct {
+	Options
+	IDs  []string // of all groups, topic by topic; every topic has the same number of groups
+	Size int      // the members of each group, in all processes together
+	// ConsumerProtocol selects the group protocol of KIP-848.
+	ConsumerProtocol bool
+	// RebalanceEvery, unless it is 0, forces a rebalance in this interval whenever Timed returns true.
+	RebalanceEvery time.Duration
+	Timed          func() bool
+	Witness        *client.Witness // explains a timeout, and receives an event for each rebalance
 }
 
-// groups is the set of a process's group members. They behave like Java consumers: they use the range assignor, and
+// Member describes one member of a group.
+type Member struct {
+	Group int // the position in GroupOptions.IDs
+	Meter Meter
+}
+
+// Groups is the set of a process's group members. They behave like Java consumers: they use the range assignor, and
 // commit every 5 s and before a rebalance.
-type groups struct {
-	load    *load
-	from    []int64    // the offset at which a group starts in each partition
+type Groups struct {
+	opts    GroupOptions
 	next    positions  // one row for each group of a topic; the highest position that a member in this process reached
 	covered []coverage // in the same order
 	members []*groupMember
@@ -56,14 +65,14 @@ type groups struct {
 
 // groupMember is one Kafka client and the goroutine that polls it.
 type groupMember struct {
-	*groups
+	*Groups
 	cl          *kgo.Client
 	poller      poller
 	id, topic   string
 	row         positions
-	covered     []coverage // the group's row of groups.covered
-	rec         *recorder
-	report      sync.Once    // sends to groups.joined
+	covered     []coverage // the group's row of Groups.covered
+	meter       Meter
+	report      sync.Once    // sends to Groups.joined
 	coordinator atomic.Int32 // the broker that received the last JoinGroup request
 	revoked     atomic.Int64 // when the member gave up its partitions; 0 while it consumes
 
@@ -71,48 +80,50 @@ type groupMember struct {
 	at map[int32]int64 // guarded by mu; the member's position in each partition that it has owned
 }
 
-// startGroups starts the members that belong to this process.
-func startGroups(l *load, from []int64) (*groups, error) {
-	cfg, ids := l.cfg, groupIDs(l.cfg, l.run)
-	mine := every(l.part.Index, l.part.Of, cfg.members())
-	g := &groups{load: l, from: from, next: newPositions(cfg.Groups, from), joined: make(chan error, len(mine))}
+// StartGroups starts the members that belong to this process. It returns client.ErrUsage if the client options are
+// invalid.
+func StartGroups(opts GroupOptions, members []Member) (*Groups, error) {
+	perTopic, partitions := len(opts.IDs)/len(opts.Layout.Names), len(opts.From)
+	g := &Groups{opts: opts, next: newPositions(perTopic, opts.From), joined: make(chan error, len(members))}
 	g.covered = make([]coverage, len(g.next))
 	var running, requests context.Context
 	running, g.stop = context.WithCancel(context.Background())
 	requests, g.abort = context.WithCancel(context.Background())
-	recorders := l.addRecorders(len(mine), seriesE2E)
-	opts := append(l.fetchOpts(), cfg.Client.fetchOpts()...)
-	if cfg.Client.GroupProtocol == ConsumerProtocol {
-		opts = append(opts, kgo.ServerSideBalancer())
+	shared := append(opts.ClientOpts(), opts.FetchOpts...)
+	if opts.ConsumerProtocol {
+		shared = append(shared, kgo.ServerSideBalancer())
 	}
-	for i, number := range mine {
-		group := int(number) / cfg.Consumers
-		m := &groupMember{groups: g, id: ids[group], row: g.next[group%cfg.Groups*len(from):][:len(from)],
-			covered: g.covered[group%cfg.Groups*len(from):], at: map[int32]int64{}, rec: recorders[i%len(recorders)]}
-		m.topic = l.layout.Names[group/cfg.Groups]
-		m.poller.each, m.poller.rack = cfg.Client.ProcessingTime, cfg.Client.Rack != ""
+	for _, member := range members {
+		first := member.Group % perTopic * partitions
+		m := &groupMember{Groups: g, id: opts.IDs[member.Group], topic: opts.Layout.Names[member.Group/perTopic],
+			row: g.next[first:][:partitions], covered: g.covered[first:], at: map[int32]int64{}, meter: member.Meter}
+		m.poller.each, m.poller.rack = opts.ProcessingTime, opts.Rack
 		var err error
-		m.cl, err = kgo.NewClient(append(slices.Clip(opts), kgo.WithContext(requests), kgo.WithHooks(m, &m.poller),
+		m.cl, err = kgo.NewClient(append(slices.Clip(shared), kgo.WithContext(requests), kgo.WithHooks(m, &m.poller),
 			kgo.ConsumerGroup(m.id), kgo.ConsumeTopics(m.topic),
 			kgo.Balancers(kgo.RangeBalancer()), kgo.BlockRebalanceOnPoll(), kgo.AdjustFetchOffsetsFn(m.startOffsets),
 			kgo.OnPartitionsAssigned(m.assigned), kgo.OnPartitionsRevoked(m.commit), kgo.OnPartitionsLost(m.lost))...)
 		if err != nil {
-			g.close()
-			return nil, usage("consumer: %w", err)
+			g.Close()
+			return nil, fmt.Errorf("%w: consumer: %w", client.ErrUsage, err)
 		}
 		g.members = append(g.members, m)
 		g.wg.Go(func() { m.consume(running) })
 	}
-	if cfg.RebalanceEvery > 0 {
+	if opts.RebalanceEvery > 0 {
 		g.wg.Go(func() { g.forceRebalances(running) })
 	}
 	return g, nil
 }
 
-// awaitJoined waits until each member has received its first assignment, and the assignments have settled.
-func (g *groups) awaitJoined(ctx context.Context) error {
-	timeout := g.load.cfg.ConnectTimeout + joinTimeout + time.Duration(len(g.members))*connectEach
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+// Positions returns the highest position that a member in this process has reached in each partition. The result has
+// one row of all partitions for each group of a topic.
+func (g *Groups) Positions() []int64 { return g.next.snapshot() }
+
+// AwaitJoined waits until each member has received its first assignment, and the assignments have settled. The last
+// argument is the time that the clients may take to connect. AwaitJoined fails with client.ErrUnreachable.
+func (g *Groups) AwaitJoined(ctx context.Context, connect time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, connect+joinTimeout)
 	defer cancel()
 	for n := range g.members {
 		select {
@@ -121,21 +132,21 @@ func (g *groups) awaitJoined(ctx context.Context) error {
 				err = fmt.Errorf("%w (set --group-prefix to a prefix that this user may read)", err)
 			}
 			if err != nil {
-				return fmt.Errorf("%w: %w", ErrUnreachable, err)
+				return fmt.Errorf("%w: %w", client.ErrUnreachable, err)
 			}
 		case <-ctx.Done():
-			return fmt.Errorf("%w: only %d of %d consumers joined their group: %w", ErrUnreachable, n, len(g.members),
-				g.load.witness.Explain(ctx.Err()))
+			return fmt.Errorf("%w: only %d of %d consumers joined their group: %w", client.ErrUnreachable, n,
+				len(g.members), g.opts.Witness.Explain(ctx.Err()))
 		}
 	}
-	if g.load.cfg.Client.GroupProtocol != ConsumerProtocol {
+	if !g.opts.ConsumerProtocol {
 		return nil
 	}
 	settled := map[string]bool{}
 	for _, m := range g.members {
 		for !settled[m.id] && !m.groupIsStable(ctx) {
 			if !sleep.For(ctx, stablePoll) {
-				return fmt.Errorf("%w: group %s did not become stable: %w", ErrUnreachable, m.id, ctx.Err())
+				return fmt.Errorf("%w: group %s did not become stable: %w", client.ErrUnreachable, m.id, ctx.Err())
 			}
 		}
 		settled[m.id] = true
@@ -152,15 +163,15 @@ func (m *groupMember) groupIsStable(ctx context.Context) bool {
 	request.Groups = []string{m.id}
 	response, err := request.RequestWith(ctx, m.cl)
 	return err == nil && len(response.Groups) == 1 && response.Groups[0].State == "Stable" &&
-		len(response.Groups[0].Members) >= m.load.cfg.Consumers
+		len(response.Groups[0].Members) >= m.opts.Size
 }
 
 // forceRebalances makes every member rejoin its group periodically during the timed window. The rejoin of a group's
 // leader starts a rebalance. The times are on the run's clock, so all agents act together.
-func (g *groups) forceRebalances(ctx context.Context) {
-	l, every := g.load, int64(g.load.cfg.RebalanceEvery)
-	for sleep.For(ctx, time.Duration(every-l.clk.now()%every)) {
-		if l.clk.now() < l.timedFrom.Load() || l.stopped.Load() {
+func (g *Groups) forceRebalances(ctx context.Context) {
+	every := int64(g.opts.RebalanceEvery)
+	for sleep.For(ctx, time.Duration(every-g.opts.Now()%every)) {
+		if !g.opts.Timed() {
 			continue
 		}
 		for _, m := range g.members {
@@ -169,8 +180,8 @@ func (g *groups) forceRebalances(ctx context.Context) {
 	}
 }
 
-// close makes the members leave their groups, and waits for their goroutines. It is idempotent.
-func (g *groups) close() {
+// Close makes the members leave their groups, and waits for their goroutines. It is idempotent, and g may be nil.
+func (g *Groups) Close() {
 	if g == nil {
 		return
 	}
@@ -189,20 +200,19 @@ func (g *groups) close() {
 // consume runs one member until ctx ends. No rebalance happens while the member processes records, so only one member
 // at a time writes a partition's position.
 func (m *groupMember) consume(ctx context.Context) {
-	l := m.load
 	for {
-		l.gate.pass(ctx)
+		m.opts.Gate.pass(ctx)
 		fetches, startOver := m.poller.poll(ctx, m.cl)
 		if ctx.Err() != nil {
 			return
 		}
-		now := l.clk.now()
+		now := m.opts.Now()
 		fetches.EachPartition(func(p kgo.FetchTopicPartition) {
-			if index, ours := l.layout.Index(p.Topic, p.Partition); ours && len(p.Records) > 0 {
+			if index, ours := m.opts.Layout.Index(p.Topic, p.Partition); ours && len(p.Records) > 0 {
 				end := p.Records[len(p.Records)-1].Offset + 1
 				from := min(m.moveTo(index, end), p.Records[0].Offset)
-				noteExpired(m.rec, from, &p)
-				l.measure(m.rec, p.Records, m.covered[index].pass(offsetRun{from, end}), now)
+				noteExpired(m.meter, from, &p)
+				m.meter.Records(p.Records, m.covered[index].pass(OffsetRun{from, end}), now)
 				m.row[index].Store(max(m.row[index].Load(), end))
 				now += int64(len(p.Records)) * int64(m.poller.each)
 			}
@@ -229,7 +239,7 @@ func (m *groupMember) moveTo(index int32, offset int64) (previous int64) {
 
 // failed counts an error. If the member has not joined yet, an error that no retry can fix ends the run.
 func (m *groupMember) failed(err error) {
-	m.load.fetchErr.Note(fmt.Errorf("consumer group: %w", err))
+	m.opts.Errors.Note(fmt.Errorf("consumer group: %w", err))
 	for _, permanent := range []error{kerr.GroupAuthorizationFailed, kerr.TopicAuthorizationFailed,
 		kerr.GroupMaxSizeReached, kerr.InvalidGroupID, kerr.InvalidSessionTimeout} {
 		if errors.Is(err, permanent) {
@@ -243,9 +253,9 @@ func (m *groupMember) startOffsets(_ context.Context, offsets map[string]map[int
 	map[string]map[int32]kgo.Offset, error) {
 	for topic, partitions := range offsets {
 		for partition, offset := range partitions {
-			index, ours := m.load.layout.Index(topic, partition)
+			index, ours := m.opts.Layout.Index(topic, partition)
 			if ours && offset.EpochOffset().Offset < 0 {
-				partitions[partition] = kgo.NewOffset().At(m.from[index])
+				partitions[partition] = kgo.NewOffset().At(m.opts.From[index])
 			}
 			if at := partitions[partition].EpochOffset().Offset; ours {
 				m.moveTo(index, at)
@@ -261,14 +271,14 @@ func (m *groupMember) OnBrokerWrite(b kgo.BrokerMetadata, key int16, _ int, _, _
 	if key == int16(kmsg.JoinGroup) || key == int16(kmsg.ConsumerGroupHeartbeat) {
 		m.coordinator.Store(b.NodeID)
 	}
-	if key == int16(kmsg.JoinGroup) && m.load.cfg.Client.GroupProtocol == ConsumerProtocol { // the client fell back
+	if key == int16(kmsg.JoinGroup) && m.opts.ConsumerProtocol { // the client fell back
 		m.report.Do(func() { m.joined <- errNoConsumerProtocol })
 	}
 }
 
 // lost begins a pause.
 func (m *groupMember) lost(context.Context, *kgo.Client, map[string][]int32) {
-	m.revoked.CompareAndSwap(0, m.load.clk.now())
+	m.revoked.CompareAndSwap(0, m.opts.Now())
 }
 
 // commit begins a pause, and commits the member's positions for the partitions' next owners.
@@ -277,21 +287,18 @@ func (m *groupMember) commit(ctx context.Context, cl *kgo.Client, partitions map
 	ctx, cancel := context.WithTimeout(ctx, leaveTimeout)
 	defer cancel()
 	if err := cl.CommitUncommittedOffsets(ctx); err != nil && !errors.Is(err, context.Canceled) {
-		m.load.fetchErr.Note(fmt.Errorf("failed to commit before a rebalance: %w", err))
+		m.opts.Errors.Note(fmt.Errorf("failed to commit before a rebalance: %w", err))
 	}
 }
 
-// assigned ends a pause. Only a pause that ends in the timed window or later is counted.
+// assigned ends a pause.
 func (m *groupMember) assigned(context.Context, *kgo.Client, map[string][]int32) {
 	m.report.Do(func() { m.joined <- nil })
-	l := m.load
-	since, now := m.revoked.Swap(0), l.clk.now()
+	since, now := m.revoked.Swap(0), m.opts.Now()
 	if since == 0 {
 		return
 	}
-	l.witness.Events.Add(timeline.Entry{Event: Event{Kind: timeline.Rebalance, From: time.Duration(since),
-		To: time.Duration(now), Broker: m.coordinator.Load(), Text: m.id, Count: 1}})
-	if now >= l.timedFrom.Load() {
-		m.rec.count(&counts{Pauses: 1, PauseMax: now - since})
-	}
+	m.opts.Witness.Events.Add(timeline.Entry{Event: timeline.Event{Kind: timeline.Rebalance,
+		From: time.Duration(since), To: time.Duration(now), Broker: m.coordinator.Load(), Text: m.id, Count: 1}})
+	m.meter.Paused(since, now)
 }

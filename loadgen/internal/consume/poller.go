@@ -1,4 +1,4 @@
-package loadgen
+package consume
 
 import (
 	"context"
@@ -20,8 +20,6 @@ const (
 	// returnEvery limits how often a consumer returns from a failed follower to the leaders. A leader keeps sending
 	// consumers to a dead follower until the follower leaves the in-sync replicas.
 	returnEvery = 2 * time.Second
-	// javaReplicaLease is how long a Java consumer stays with a follower: the default of metadata.max.age.ms.
-	javaReplicaLease = 5 * time.Minute
 )
 
 // poller polls for one live consumer, at the pace of its processing time.
