@@ -89,7 +89,7 @@ func StartGroups(opts GroupOptions, members []Member) (*Groups, error) {
 	var running, requests context.Context
 	running, g.stop = context.WithCancel(context.Background())
 	requests, g.abort = context.WithCancel(context.Background())
-	shared := append(opts.ClientOpts(), opts.FetchOpts...)
+	shared := slices.Clone(opts.FetchOpts)
 	if opts.ConsumerProtocol {
 		shared = append(shared, kgo.ServerSideBalancer())
 	}
@@ -99,7 +99,8 @@ func StartGroups(opts GroupOptions, members []Member) (*Groups, error) {
 			row: g.next[first:][:partitions], covered: g.covered[first:], at: map[int32]int64{}, meter: member.Meter}
 		m.poller.each, m.poller.rack = opts.ProcessingTime, opts.Rack
 		var err error
-		m.cl, err = kgo.NewClient(append(slices.Clip(shared), kgo.WithContext(requests), kgo.WithHooks(m, &m.poller),
+		base := slices.Concat(opts.ClientOpts(), shared) // Each client needs hooks of its own.
+		m.cl, err = kgo.NewClient(append(base, kgo.WithContext(requests), kgo.WithHooks(m, &m.poller),
 			kgo.ConsumerGroup(m.id), kgo.ConsumeTopics(m.topic),
 			kgo.Balancers(kgo.RangeBalancer()), kgo.BlockRebalanceOnPoll(), kgo.AdjustFetchOffsetsFn(m.startOffsets),
 			kgo.OnPartitionsAssigned(m.assigned), kgo.OnPartitionsRevoked(m.commit), kgo.OnPartitionsLost(m.lost))...)
