@@ -62,6 +62,18 @@ func TestLimits(t *testing.T) {
 	}
 }
 
+// Timestamps from the future make latencies look short, so a quantile that they can affect meets no limit.
+func TestClocksThatDiffer(t *testing.T) {
+	r := loadResult()
+	r.Detail.Confirmed, r.Detail.Consumption.FromFuture = 1000, 20
+	if got := judged(t, r, nil, "e2e-p50=1h", "p99=1h").Missed(); got != "" {
+		t.Errorf("missed %q", got)
+	}
+	if got := judged(t, r, nil, "e2e-p99=1h").Missed(); !strings.Contains(got, "the clocks differ") {
+		t.Errorf("missed %q", got)
+	}
+}
+
 // A ramp to 1,000 records/s requests only 600 records/s on average.
 func TestRateOfARamp(t *testing.T) {
 	r := loadResult()
