@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -75,16 +75,22 @@ func Learn(ctx context.Context, cfg Config, opts LearnOptions) (summary string, 
 	if err := textfile.WriteWhole(path, result.File); err != nil {
 		return result.Summary, fmt.Errorf("failed to write the workload: %w", err)
 	}
-	word := path
-	if strings.ContainsAny(path, " '\"&;()") {
-		word = strconv.Quote(path)
-	}
 	summary = fmt.Sprintf("%s\n%s %s%s\nnext: dyno load --brokers TARGET:9092 --topic replay --create "+
-		"--workload %s %s\n", result.Summary, verb, path, kept, word, result.Flags)
+		"--workload %s %s\n", result.Summary, verb, path, kept, shellWord(path), result.Flags)
 	if incomplete != nil {
 		return summary, fmt.Errorf("%w: %w", ErrIncomplete, incomplete)
 	}
 	return summary, nil
+}
+
+var plainWord = regexp.MustCompile(`^[\w+,./:@-]+$`)
+
+// shellWord quotes a text for a POSIX shell, unless the shell would leave the text unchanged.
+func shellWord(text string) string {
+	if plainWord.MatchString(text) {
+		return text
+	}
+	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
 }
 
 func checkLearning(o *learn.Options) error {
