@@ -457,6 +457,7 @@ func (c *Config) effective() map[string]any {
 		"tombstones": c.Tombstones, "client": c.Client, "read_topic": c.Pipeline.Topic,
 		"read_brokers": c.Pipeline.Brokers, "read_transformed": c.Pipeline.Transforms,
 		"weights": c.Workload.Weights, "header_bytes": c.Workload.HeaderBytes, "from_start": c.FromStart,
+		"topic_shapes": c.Workload.TopicShapes,
 	}
 	if s := c.Workload.Samples; s != nil {
 		optional["sample_values"], optional["sample_keys"] = len(s.values()), len(s.Keys)

@@ -56,14 +56,14 @@ func (s *session) preflight(ctx context.Context) error {
 	explicit := cfg.BatchBytes > 0
 	for i := range s.topics.List {
 		topic := &s.topics.List[i]
-		configs := topicConfigs(all[topic.Name])
+		configs, own := topicConfigs(all[topic.Name]), cfg.ofTopic(i)
 		if configs == nil && topic.Made {
 			configs = topicConfigs{"cleanup.policy": "delete"}
-			maps.Copy(configs, cfg.TopicConfigs)
+			maps.Copy(configs, own.TopicConfigs)
 		}
-		err := cmp.Or(cfg.checkReadable(topic, configs), cfg.checkCompacted(topic.Name, configs))
+		err := cmp.Or(cfg.checkReadable(topic, configs), own.checkCompacted(topic.Name, configs))
 		if first {
-			err = cmp.Or(cfg.checkExisting(topic, configs), err)
+			err = cmp.Or(own.checkExisting(topic, configs), err)
 		}
 		if !cfg.ConsumeOnly {
 			err = cmp.Or(err, cfg.fitBatches(topic.Name, configs, explicit))
@@ -71,11 +71,11 @@ func (s *session) preflight(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		s.facts = append(s.facts, topicFacts{Made: topic.Made, MayCompact: configs == nil && cfg.Workload.keyed(),
+		s.facts = append(s.facts, topicFacts{Made: topic.Made, MayCompact: configs == nil && own.Workload.keyed(),
 			Compacted: configs.compacts() && !cfg.piped(), KeepsKeys: configs.keepsKeys(),
 			MinInSync: int(max(configs.number("min.insync.replicas"), 0))})
 	}
-	return nil
+	return cfg.checkKeyCount(s.facts)
 }
 
 // checkExisting rejects a topic that differs from the topic that the run was asked to create.

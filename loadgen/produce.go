@@ -74,6 +74,7 @@ type producer struct {
 	ledger  *proof.Ledger
 	draws   *draws
 	rare    *rareSizes // nil if there are none
+	runs    *topicRuns // nil unless the topics have their own shapes
 	rec     *recorder
 	watched bool // see Config.watched
 
@@ -121,6 +122,7 @@ func newProducer(l *load, id int, rec *recorder) *producer {
 		load: l, id: uint32(id), rec: rec, ctx: context.Background(),
 		slots: newSlots(cfg.slots(), &common, cfg.Seed, uint64(id)), rare: rare,
 		draws:   newDraws(&cfg.Workload, cfg.Seed, uint64(id)),
+		runs:    l.newTopicRuns(id),
 		watched: cfg.watched(),
 		done:    make(chan struct{}),
 		step:    1,
@@ -183,7 +185,7 @@ func (p *producer) emit(s *slot, intended, now int64) {
 	l := p.load
 	s.rec = kgo.Record{Timestamp: l.clk.stamp(now), Context: p.ctx}
 	header, crc := p.setContents(s)
-	if s.rec.Key == nil {
+	if s.rec.Key == nil && p.runs == nil {
 		s.part = p.nextPartition(len(s.rec.Value))
 	}
 	s.rec.Topic, s.rec.Partition = l.layout.Locate(p.first + s.part)

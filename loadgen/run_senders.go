@@ -50,6 +50,8 @@ type load struct {
 	rarePayload []byte        // see rareSizes
 	router      *shape.Router // nil without weights
 
+	topicContents []topicContents // nil unless the topics have their own shapes
+
 	faultTimes atomic.Pointer[fault.Times] // set with the window
 
 	win       window

@@ -119,6 +119,8 @@ func (c *Config) recordSettings() setting.Table {
 			Value: c.topicWeightsValue()},
 		{Name: "partition-weights", Value: w.partitionWeightsValue(),
 			Help: "shares of a topic's partitions, such as 5,1,1,1; a semicolon separates topics"},
+		{Name: "topic-shapes", Only: setting.Key, Value: w.topicShapesValue(),
+			Help: "with topic-weights: single topics' own settings, such as {0: size=100 keys=zipf partitions=3}"},
 		{Name: "values-from", Help: "text file with one value per line, or directory with one value per file",
 			Aliases: []string{"payload-file"}, NoZero: setting.Both, ReplacedBy: []string{"size", "compressibility"},
 			Value: w.samplesValue(func(path string) SampleFiles { return SampleFiles{Values: path} })},

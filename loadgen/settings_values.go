@@ -3,6 +3,7 @@ package loadgen
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"strings"
 	"time"
 
@@ -89,6 +90,20 @@ func (w *Workload) partitionWeightsValue() setting.Value {
 		w.ownWeights().Partitions, err = shape.ParseLists(text)
 		return err
 	})
+}
+
+// topicShapesValue adds one topic for each text. It copies earlier shapes once, because copies of a Config share them.
+func (w *Workload) topicShapesValue() setting.Value {
+	var own *shape.Topics
+	v := listValue(func(text string) error {
+		if own == nil {
+			own = &shape.Topics{ByNumber: maps.Clone(cmp.Or(w.TopicShapes, new(shape.Topics)).ByNumber)}
+		}
+		w.TopicShapes = own
+		return own.Add(text)
+	})
+	v.Shape = textfile.Pairs
+	return v
 }
 
 func (w *Workload) sizeValue() setting.Value {

@@ -83,7 +83,7 @@ func (s *session) open(ctx context.Context) (err error) {
 		if cfg.topicCount() >= manyTopics {
 			s.announce("create")
 		}
-		if err := s.topics.Create(ctx, cfg.Partitions, cfg.RF, cfg.TopicConfigs); err != nil {
+		if err := s.topics.Create(ctx, cfg.RF, cfg.newTopic); err != nil {
 			return cfg.advise(err)
 		}
 	}

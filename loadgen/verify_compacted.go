@@ -41,7 +41,7 @@ func (c *Config) validateCompaction() error {
 func (c *Config) checkCompacted(topic string, configs topicConfigs) error {
 	var need string
 	switch w := &c.Workload; {
-	case !c.Verify || !configs.compacts() || c.piped():
+	case !c.Verify || !configs.compacts() || c.piped() || w.TopicShapes != nil: // see Config.ofTopic
 		return nil
 	case w.Keys.Kind == "none" || w.Samples != nil && len(w.Samples.Keys) > 0:
 		need = "generated keys: give --keys, such as uniform:1000000, without --keys-from"
@@ -75,7 +75,7 @@ func (l *load) trackLastValues() {
 			if l.lastValues == nil {
 				l.lastValues = make([]proof.LastValues, len(l.facts))
 			}
-			l.lastValues[topic] = make(proof.LastValues, l.cfg.Workload.Keys.Count)
+			l.lastValues[topic] = make(proof.LastValues, l.cfg.Workload.ofTopic(topic).Keys.Count)
 		}
 	}
 }
@@ -152,7 +152,7 @@ const endKey = "dyno-load-end"
 // its last record, but compaction can remove a tombstone, an aborted record or a transaction marker. If a compacted
 // partition may end with such a record, sealEnds appends a record that compaction keeps.
 func (l *load) sealEnds(ctx context.Context, ends []int64) ([]int64, error) {
-	if l.lastValues == nil || l.cfg.Tombstones == 0 && !l.cfg.Transactions {
+	if l.lastValues == nil || !l.cfg.deletesKeys() && !l.cfg.Transactions {
 		return ends, nil
 	}
 	cl, err := kgo.NewClient(append(l.producerOpts(), kgo.MaxBufferedRecords(len(ends)))...)

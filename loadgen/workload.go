@@ -23,6 +23,8 @@ type Workload struct {
 	Weights *shape.Weights `json:",omitempty"`
 	// HeaderBytes, if set, gives each record a record header whose name and value have this size.
 	HeaderBytes int `json:",omitempty"`
+	// TopicShapes, if set, gives single topics their own records, partitions and configs; see Config.SetShape.
+	TopicShapes *shape.Topics `json:",omitempty"`
 }
 
 const (

@@ -104,6 +104,9 @@ func (w *workloadReader) apply(cfg *Config) error {
 		if err := w.set(s); err != nil {
 			return err
 		}
+		if s.Name == "topic-shapes" {
+			w.overrideTopicShapes(&cfg.Workload, ofFlags)
+		}
 	}
 	if cfg.TopicConfigs == nil {
 		cfg.TopicConfigs = ofFlags
@@ -116,6 +119,19 @@ func (w *workloadReader) apply(cfg *Config) error {
 		curve.Period, _ = setting.ParseDuration(w.text("duration")) // also if a flag overrides the duration
 	}
 	return nil
+}
+
+// overrideTopicShapes lets each flag apply to all topics. The last argument holds the topic configs of the flags.
+func (w *workloadReader) overrideTopicShapes(load *Workload, configs map[string]string) {
+	if slices.ContainsFunc([]string{"values-from", "keys-from", "headers-from"}, w.given) {
+		load.TopicShapes = nil
+		w.note("topic-shapes is ignored, because all topics share the samples")
+		return
+	}
+	load.TopicShapes, _ = load.TopicShapes.Without(func(name string) bool {
+		_, configured := configs[name]
+		return configured || w.table.Find(name) != nil && w.given(name)
+	})
 }
 
 // ignores reports whether a key cannot apply to this load, and notes why.

@@ -109,6 +109,9 @@ type recordSizes struct {
 }
 
 func (w *Workload) recordSizes() recordSizes {
+	if w.TopicShapes != nil {
+		return w.sizesOfTopics()
+	}
 	r := recordSizes{least: w.Size.least(), most: w.Size.max(), buffer: usedBytes(w.Size.mean())}
 	s := w.Samples
 	if list := s.values(); len(list) > 0 {
@@ -133,7 +136,7 @@ type contents struct {
 
 // newContents returns nil if the workload has neither samples nor record headers.
 func newContents(w Workload) *contents {
-	if w.HeaderBytes > 0 {
+	if w.HeaderBytes > 0 && w.TopicShapes == nil {
 		w.ownSamples().Headers = w.paddings()
 	}
 	s := w.Samples
@@ -156,6 +159,9 @@ func newContents(w Workload) *contents {
 // setContents sets the value, the key and the record headers of the record in s. If the record has a key, it also sets
 // s.part. It returns the place for the verification header, and the checksum that the header continues.
 func (p *producer) setContents(s *slot) (header []byte, crc uint32) {
+	if p.runs != nil {
+		return p.setTopicContents(s)
+	}
 	c := p.load.contents
 	if len(p.slots) == 1 && !p.draws.sizes.fixed() && (c == nil || len(c.values) == 0) {
 		s.setSize(p.draws.size())

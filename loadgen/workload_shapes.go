@@ -34,6 +34,14 @@ func (c *Config) setRate(text string) error {
 // meanBytes returns the mean size of a record's key, value and headers, given the share of the tombstones. It omits the
 // header with the verification data.
 func (w Workload) meanBytes(tombstones float64) float64 {
+	if shapes := w.TopicShapes; shapes != nil {
+		return w.meanOfTopics(func(topic int, own Workload) float64 {
+			if !own.keyed() {
+				return own.meanBytes(0)
+			}
+			return own.meanBytes(*cmp.Or(shapes.Of(topic).Tombstones, &tombstones))
+		})
+	}
 	w.setDefaults()
 	n := w.Size.cappedMean()
 	if list := w.Samples.values(); len(list) > 0 {
@@ -70,7 +78,7 @@ func (c *Config) validateShapes() error {
 	if err := w.Weights.Check(c.topicCount()); err != nil {
 		return usage("%w", err)
 	}
-	return nil
+	return c.validateTopicShapes()
 }
 
 // weighsTopics reports whether the topics have weights. Every producer then writes to every topic.
@@ -82,6 +90,8 @@ func (c *Config) weighsTopics() bool {
 func (w *Workload) router(layout *client.Layout) *shape.Router {
 	if w.Weights == nil {
 		return nil
+	} else if w.TopicShapes != nil {
+		return w.routerOfTopics(layout)
 	}
 	var shares []float64
 	if w.keyed() {
@@ -134,9 +144,13 @@ func (c *Config) shapeNotes(layout *client.Layout) (notes []string) {
 		notes = append(notes, fmt.Sprintf("the rate curve is 0 for %v of the window, in which nothing is sent",
 			warp.Idle(c.Duration).Round(10*time.Millisecond)))
 	}
-	if w.Size.least() < proof.HeaderBytes && len(w.Samples.values()) == 0 {
+	if c.sizes.least < proof.HeaderBytes && len(w.Samples.values()) == 0 {
 		notes = append(notes, fmt.Sprintf("values below %d bytes carry their verification data in a record header "+
 			"of 46 bytes", proof.HeaderBytes))
+	}
+	if w.TopicShapes != nil && c.sizes.most > copiedBytesMax {
+		notes = append(notes, fmt.Sprintf("with topic-shapes, values above %d bytes carry their verification data in "+
+			"a record header of 46 bytes", copiedBytesMax))
 	}
 	for topic, n := range layout.Counts() {
 		if weights := w.Weights.Of(topic); weights != nil && len(weights) != n {

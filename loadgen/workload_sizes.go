@@ -136,6 +136,9 @@ const slotsEach = 8
 // splitSizes returns the workload for a producer's record buffers, and the producer's rare sizes or nil.
 func (l *load) splitSizes(producer int) (Workload, *rareSizes) {
 	w, slots := l.cfg.Workload, l.cfg.slots()
+	if w.TopicShapes != nil {
+		return Workload{Size: Size{Fixed: copiedBytesMax}, Keys: Keys{Kind: "none"}, Compressibility: 1}, nil
+	}
 	if w.Size.Mix == nil || slots == 1 || len(w.Samples.values()) > 0 {
 		return w, nil
 	}

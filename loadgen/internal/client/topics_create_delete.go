@@ -25,7 +25,8 @@ const (
 
 // Create creates the topics that are missing, and sets their field Made. A topic that exists needs no right to create
 // it.
-func (t *Topics) Create(ctx context.Context, partitions, rf int, configs map[string]string) error {
+// The callback returns the number of partitions and the configs of a topic.
+func (t *Topics) Create(ctx context.Context, rf int, describe func(topic int) (int, map[string]string)) error {
 	reached := false
 	_, err := t.await(ctx, func(err error) bool {
 		var answered *kerr.Error
@@ -35,22 +36,22 @@ func (t *Topics) Create(ctx context.Context, partitions, rf int, configs map[str
 	if !reached {
 		return err
 	}
-	// A cluster may compact topics by default, and would then refuse records without a key.
-	all := map[string]string{"cleanup.policy": "delete"}
-	maps.Copy(all, configs)
-	want := kmsg.NewCreateTopicsRequestTopic()
-	want.NumPartitions, want.ReplicationFactor = int32(partitions), int16(rf)
-	for _, name := range slices.Sorted(maps.Keys(all)) {
-		c := kmsg.NewCreateTopicsRequestTopicConfig()
-		c.Name, c.Value = name, new(all[name])
-		want.Configs = append(want.Configs, c)
-	}
 	for i := range t.List {
 		topic := &t.List[i]
 		if topic.err == nil || errors.Is(topic.err, kerr.LeaderNotAvailable) {
 			continue
 		}
-		want.Topic = topic.Name
+		partitions, configs := describe(i)
+		// A cluster may compact topics by default, and would then refuse records without a key.
+		all := map[string]string{"cleanup.policy": "delete"}
+		maps.Copy(all, configs)
+		want := kmsg.NewCreateTopicsRequestTopic()
+		want.Topic, want.NumPartitions, want.ReplicationFactor = topic.Name, int32(partitions), int16(rf)
+		for _, name := range slices.Sorted(maps.Keys(all)) {
+			c := kmsg.NewCreateTopicsRequestTopicConfig()
+			c.Name, c.Value = name, new(all[name])
+			want.Configs = append(want.Configs, c)
+		}
 		if err := t.create(ctx, topic, want); err != nil {
 			return err
 		}

@@ -70,7 +70,10 @@ func BodyCRC(value []byte) uint32 { return Checksum(0, value[HeaderBytes:]) }
 func Checksum(crc uint32, b []byte) uint32 { return crc32.Update(crc, castagnoli, b) }
 
 // Flatten returns the bytes by which a checksum covers the given record headers.
-func Flatten(headers []kgo.RecordHeader) (b []byte) {
+func Flatten(headers []kgo.RecordHeader) []byte { return AppendFlattened(nil, headers) }
+
+// AppendFlattened is like Flatten, but appends to b.
+func AppendFlattened(b []byte, headers []kgo.RecordHeader) []byte {
 	for _, h := range headers {
 		b = append(binary.AppendUvarint(b, uint64(len(h.Key))), h.Key...)
 		b = append(binary.AppendUvarint(b, uint64(len(h.Value))), h.Value...)

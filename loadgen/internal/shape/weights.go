@@ -116,8 +116,9 @@ type keyPlaces struct {
 const headKeys = 1024
 
 // Router returns the router for topics with the given numbers of partitions. The last argument holds the shares of the
-// most frequent keys in descending order; see HeadKeys. Router returns nil if w is nil.
-func (w *Weights) Router(partitions []int, keyShares []float64) *Router {
+// most frequent keys in descending order, as one list for all topics or one list for each topic; see HeadKeys. Router
+// returns nil if w is nil.
+func (w *Weights) Router(partitions []int, keyShares ...[]float64) *Router {
 	if w == nil {
 		return nil
 	}
@@ -127,10 +128,10 @@ func (w *Weights) Router(partitions []int, keyShares []float64) *Router {
 		shares := stretch([]float64{1}, n)
 		if weights := w.Of(topic); weights != nil {
 			shares = stretch(weights, n)
-			if topic > 0 && len(w.Partitions) == 1 && n == partitions[topic-1] {
+			if topic > 0 && len(w.Partitions) == 1 && len(keyShares) == 1 && n == partitions[topic-1] {
 				r.keys[topic] = r.keys[topic-1]
 			} else {
-				r.keys[topic] = placeKeys(shares, keyShares)
+				r.keys[topic] = placeKeys(shares, keyShares[topic%len(keyShares)])
 			}
 		}
 		for _, share := range shares {
