@@ -91,7 +91,7 @@ func (l *Load) Prepare(warmup, window time.Duration, notes io.Writer) error {
 	l.dropIgnored(notes)
 	c.Create, c.Delete, c.ProbeDuration = false, false, -1
 	// The last value of a key is known only after the load.
-	c.Verify, c.VerifyLive = true, !strings.Contains(c.TopicConfigs["cleanup.policy"], "compact")
+	c.Verify, c.VerifyLive = true, !compacts(c)
 	c.Partitions, c.ConnectTimeout, c.DrainTimeout = cmp.Or(c.Partitions, 8), requestTimeout, drainTimeout
 	if l.Lane == LaneBroker { // the nodes are local, and each crash of a node would cost several timeouts
 		c.DrainTimeout /= 3
@@ -127,6 +127,10 @@ func (l *Load) dropIgnored(notes io.Writer) {
 		c.Limits = nil
 		l.Notes = append(l.Notes, "the key slo is ignored, because the verdict compares the two sides with each other")
 	}
+	l.Notes = append(l.Notes, DropTopicCreation(c)...)
+	if l.Agents > 0 {
+		l.Notes = append(l.Notes, DropCompaction(c)...)
+	}
 	for _, note := range l.Notes[known:] {
 		fmt.Fprintln(notes, "note:", note)
 	}
@@ -141,6 +145,34 @@ func DropCurve(c *loadgen.Config) (peak float64) {
 	}
 	c.Profile.Curve = nil
 	return slices.Max(curve.Rates) / curve.Mean()
+}
+
+func compacts(c *loadgen.Config) bool {
+	return strings.Contains(c.TopicConfigs["cleanup.policy"], "compact")
+}
+
+// DropCompaction turns off compaction for a load on agents, and returns a note if it was on. Every run is verified, and
+// no agent knows the last value of a key.
+func DropCompaction(c *loadgen.Config) (notes []string) {
+	if !compacts(c) {
+		return nil
+	}
+	c.TopicConfigs = maps.Clone(c.TopicConfigs)
+	c.TopicConfigs["cleanup.policy"] = "delete"
+	return []string{"the topics are not compacted, because agents cannot verify a compacted topic"}
+}
+
+// DropTopicCreation removes the partitions and the configs of single topics, because the lab creates all topics alike.
+// It returns a note if there were any.
+func DropTopicCreation(c *loadgen.Config) (notes []string) {
+	if c.Workload.TopicShapes == nil {
+		return nil
+	}
+	var dropped bool
+	if c.Workload.TopicShapes, dropped = c.Workload.TopicShapes.WithoutCreation(); !dropped {
+		return nil
+	}
+	return []string{"the partitions and the configs in topic-shapes are ignored, because all topics are created alike"}
 }
 
 // ShortRun returns the shortest warm-up and window that suit the workload. A window holds at least 100 records if that

@@ -45,6 +45,7 @@ func (c *Config) ReadWorkload(path string, given func(flag string) bool) (notes 
 	if load.Backlog > 0 {
 		notes = append(notes, "the backlog is ignored, because the consumers must keep up in every trial")
 	}
+	notes = append(notes, anybroker.DropTopicCreation(&load)...)
 	peak := anybroker.DropCurve(&load)
 	if peak > 0 {
 		notes = append(notes, fmt.Sprintf("the rate curve is ignored, because a trial tests one rate; the curve's "+
