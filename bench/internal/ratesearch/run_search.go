@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"io"
 	"maps"
 	"slices"
 	"strings"
@@ -110,6 +111,19 @@ func (c *Config) validate() error {
 	return nil
 }
 
+// fitAgents removes what the lab's agents cannot do from the workload, and writes a note about it.
+func (c *Config) fitAgents(opt *lab.Options) {
+	if opt.Agents.Count == 0 || c.shape == nil {
+		return
+	}
+	load, shape := loadgen.Config{TopicConfigs: c.shape.TopicConfigs}, *c.shape
+	for _, note := range anybroker.DropCompaction(&load) {
+		fmt.Fprintln(cmp.Or(opt.Err, io.Discard), "note:", note)
+	}
+	shape.TopicConfigs = load.TopicConfigs
+	c.shape = &shape
+}
+
 // validateAgents checks that the given number of agents can share the trials.
 func (c *Config) validateAgents(agents int) error {
 	if agents == 0 {
@@ -173,6 +187,7 @@ const externalLedgerAge = 10 * time.Minute
 // ErrStart, ErrViolation, and ErrInvalid if no rate was confirmed or the generator was the bottleneck.
 func Run(ctx context.Context, opt lab.Options, cfg Config) (_ *record.Run, err error) {
 	cfg.setDefaults()
+	cfg.fitAgents(&opt)
 	if err := cmp.Or(cfg.validate(), cfg.validateShape(), cfg.validateAgents(opt.Agents.Count)); err != nil {
 		return nil, err
 	}
