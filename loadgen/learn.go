@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"path"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -39,7 +40,8 @@ const (
 
 // Learn samples existing topics and writes a workload file that reproduces their traffic. It changes nothing in the
 // cluster, and the file holds no content of any record. Learn uses only the fields Brokers, Topic, TLS, SASL and
-// ConnectTimeout of cfg. It returns a summary for the user, which ends with the command that runs the workload.
+// ConnectTimeout of cfg. Topic may hold patterns such as orders.*, in the syntax of path.Match. Learn returns a summary
+// for the user, which ends with the command that runs the workload.
 //
 // If only a part could be learnt, Learn writes that part and returns the summary together with ErrIncomplete. Such a
 // workload never replaces an existing file, and goes to a file with the suffix .partial instead. If nothing could be
@@ -98,6 +100,8 @@ func checkLearning(o *learn.Options) error {
 	switch {
 	case names[0] == "" || len(slices.Compact(names)) < len(o.Topics):
 		return usage("topics %q: give --topic with different names, separated by commas", strings.Join(o.Topics, ","))
+	case slices.ContainsFunc(names, func(name string) bool { _, err := path.Match(name, ""); return err != nil }):
+		return usage("topics %q: a pattern is invalid: want wildcards such as *, ? or [a-c]", strings.Join(o.Topics, ","))
 	case o.Last < time.Second:
 		return usage("last %v: want at least 1s", o.Last)
 	case o.MaxBytes+connectBytes < learnBytesMin:

@@ -2,7 +2,6 @@ package loadgen
 
 import (
 	"context"
-	"slices"
 	"strconv"
 	"time"
 
@@ -24,18 +23,22 @@ func generateModel(m learn.Model, n int, take func(at time.Duration, index int, 
 		Tombstones: m.Tombstones, Profile: Profile{Arrivals: Poisson},
 		Duration: time.Duration(min(float64(n*m.Producers)/m.Rate*1e9, float64(forever))),
 		Workload: Workload{Size: Size{Mix: m.Sizes}, Keys: keys, Compressibility: m.Compressibility,
-			Weights: &m.Weights, HeaderBytes: m.HeaderBytes},
+			Weights: &m.Weights, TopicShapes: m.Shapes, HeaderBytes: m.HeaderBytes},
 	}
 	if m.Curve != nil {
 		cfg.Profile.Curve = &shape.Curve{Rates: m.Curve}
 	}
 	cfg.setDefaults()
 	cfg.Pending = min(cfg.slots(), n)
-	names := make([]string, cfg.Topics)
-	for i := range names {
-		names[i] = strconv.Itoa(i)
+	if m.Shapes != nil { // the slots hold no contents
+		cfg.Pending = 1
 	}
-	layout := client.NewLayout(names, slices.Repeat([]int{m.Partitions}, len(names)))
+	var names []string
+	var partitions []int
+	for i, weights := range m.Weights.Partitions {
+		names, partitions = append(names, strconv.Itoa(i)), append(partitions, len(weights))
+	}
+	layout := client.NewLayout(names, partitions)
 	l := &load{target: target{cfg: cfg, layout: layout}, clk: newClock(), run: 0x9e3779b97f4a7c15,
 		contents: newContents(cfg.Workload), router: cfg.Workload.router(layout)}
 	p, due := newProducer(l, 0, nil), make([]int64, n)

@@ -257,7 +257,8 @@ func TestLearnIsBoundedAndReadOnly(t *testing.T) {
 			l.cluster.KeepControl()
 			metadata, _ := r.(*kmsg.MetadataRequest)
 			if !slices.Contains([]kmsg.Key{kmsg.ApiVersions, kmsg.Metadata, kmsg.ListOffsets, kmsg.Fetch,
-				kmsg.ListGroups, kmsg.FindCoordinator, kmsg.OffsetFetch, kmsg.DescribeGroups, kmsg.DescribeConfigs},
+				kmsg.ListGroups, kmsg.FindCoordinator, kmsg.OffsetFetch, kmsg.DescribeGroups, kmsg.DescribeConfigs,
+				kmsg.DescribeCluster},
 				kmsg.Key(r.Key())) || metadata != nil && metadata.AllowAutoTopicCreation {
 				l.Errorf("the request %s can change the cluster", kmsg.NameForKey(r.Key()))
 			}
@@ -292,10 +293,13 @@ func TestLearnSeveralTopics(t *testing.T) {
 			}
 		})
 		cfg := l.learnt("t,u,replay", loadgen.LearnOptions{Last: 2 * time.Second}, "topic replay is empty",
-			"topic u has values of 20 bytes", "a value below 40 bytes needs a record header")
-		weights := cfg.Workload.Weights
+			"a value below 40 bytes needs a record header")
+		weights, u := cfg.Workload.Weights, cfg.Workload.TopicShapes.Of(1)
+		if u.Partitions != 2 || u.Sizes.Mean() != 20 {
+			l.Errorf("topic u has %d partitions and the sizes %v", u.Partitions, u.Sizes)
+		}
 		if l.near("the share of t", weights.Topics[0], 66.7, 0.01); cfg.Topics != 2 || cfg.Duration != 2*time.Second ||
-			!slices.Equal(weights.Partitions[1], []float64{0, 100, 0, 0}) {
+			!slices.Equal(weights.Partitions[1], []float64{0, 100}) {
 			l.Errorf("%d topics for %v with the weights %v", cfg.Topics, cfg.Duration, weights)
 		}
 	})

@@ -17,9 +17,9 @@ import (
 )
 
 const learnLong = `Sample existing topics, and write a workload file that reproduces their traffic: the rate over time, the
-sizes, the batches, the codec and the compressibility, the skew of keys and partitions, and the number of groups.
+short bursts, the producers and the active groups, and each topic's sizes, keys, batches, partitions and configs.
 The command only reads: it joins no group, commits no offset and creates no topic. The file holds no content of any
-record. A note names each property that the workload misses by more than 10 %.
+record. The output lists each way in which the workload differs from its source, and what was not measured.
 An incomplete workload never replaces an existing file, and goes to a file with the suffix .partial instead.
 Exit codes: 0 success, 64 usage error, 69 could not connect, or could learn nothing or only a part.`
 
@@ -27,6 +27,7 @@ const learnExamples = `  dyno learn --brokers prod:9092 --topic orders
   dyno load --brokers test:9092 --topic replay --create --workload traffic.yaml --rate 3x
 
   dyno learn --brokers prod:9092 --topic orders,payments --last 24h --out day.yaml
+  dyno learn --brokers prod:9092 --topic '*' --out cluster.yaml
   dyno learn --command-config client.properties --topic orders --max-bytes 32MiB --read-rate 2MB/s`
 
 // learnFlags holds the flags that do not map directly to a field of loadgen.Config or loadgen.LearnOptions.
@@ -65,7 +66,7 @@ func newLearnCommand() *cobra.Command {
 	f := cmd.Flags()
 	f.SortFlags = false
 	table := loadgen.Settings(&cfg).Select("brokers", "topic", "connect-timeout")
-	table.Adapt("topic", "topic to learn from, or several topics separated by commas", "")
+	table.Adapt("topic", "topics to learn from, separated by commas; also patterns such as 'orders-*'", "")
 	table.Adapt("connect-timeout", "timeout for connecting (default 10s)", "")
 	fl.settings = addSettings(f, append(table, &setting.Setting{Name: "last", Default: time.Hour.String(),
 		Help: "period to learn; it ends with the newest record", Value: setting.Duration(&opts.Last),

@@ -27,6 +27,12 @@ const (
 	traceMin, traceMax = 2000, 200_000
 	// Each trial of a compressibility compresses about this many bytes, in at most about this many batches.
 	trialBytes, trialBatches = 2 << 20, 1000
+	// Several topics divide the trial among them, but each topic gets at least this part of it.
+	trialPartMin = 1.0 / 128
+	// The trace of several topics has at most about this many bytes, because each value needs a checksum.
+	traceBytesMax = 256 << 20
+	// predictedMin is the number of generated records that a prediction for one of several topics needs.
+	predictedMin = 50
 )
 
 // sent describes one generated record.
@@ -34,6 +40,7 @@ type sent struct {
 	at    time.Duration
 	index int32
 	bytes int32 // of the key, the value and the record headers, with their lengths
+	value int32 // the size of the value
 	batch int32 // set by form
 }
 
@@ -41,6 +48,7 @@ type sent struct {
 type formed struct {
 	first        time.Duration
 	records, raw int
+	topic        int32
 }
 
 // calibration forms batches from generated records, as the generator's client would.
@@ -48,27 +56,34 @@ type calibration struct {
 	*workload
 	generate Generator
 	brokers  []int32 // the leader of each partition, by index
+	topicOf  []int32 // the topic of each partition, by index
 	trace    []sent
 	batches  []formed
+
+	compressors [len(codecNames)]kgo.Compressor
 }
 
 // calibrate sets sticky-bytes, the linger and the compressibility, and predicts their results.
 func (w *workload) calibrate(generate Generator) error {
 	t, c := w.tally, &calibration{workload: w, generate: generate}
-	for _, topic := range w.topics {
-		for i := range w.Partitions {
-			c.brokers = append(c.brokers, topic.partitions[i%len(topic.partitions)].leader)
+	for i, topic := range w.topics {
+		for _, p := range topic.partitions {
+			c.brokers, c.topicOf = append(c.brokers, p.leader), append(c.topicOf, int32(i))
 		}
 	}
 	batchRecords := t.records / t.batches
-	if w.Keys == "none" {
+	n := int(min(max(w.records/float64(w.Producers), traceMin), traceMax))
+	if len(w.models) > 1 {
+		w.fitRuns()
+		n = max(min(max(n, traceMin*len(w.models)), traceMax, int(traceBytesMax*t.records/t.raw)), traceMin)
+	} else if w.Keys == "none" {
 		// A long stay in one partition fills a batch with a short linger, but the shares need many stays.
 		stay := min(8*batchRecords, max(batchRecords, w.records*w.busiest()/float64(50*w.Producers)))
 		w.StickyBytes = int(min(max(stay*t.values/t.records, 1), 16<<20))
 	}
-	n := int(min(max(w.records/float64(w.Producers), traceMin), traceMax))
-	err := generate(w.Model, n, func(at time.Duration, index int, r *kgo.Record) {
-		c.trace = append(c.trace, sent{at: at, index: int32(index), bytes: int32(contentBytes(r))})
+	err := generate(w.model(), n, func(at time.Duration, index int, r *kgo.Record) {
+		c.trace = append(c.trace, sent{at: at, index: int32(index), bytes: int32(contentBytes(r)),
+			value: int32(len(r.Value))})
 	})
 	if err != nil {
 		return err
@@ -95,39 +110,95 @@ func (w *workload) calibrate(generate Generator) error {
 	return nil
 }
 
-// fit sets the linger and the best compressibility for it. It returns the share by which the stored bytes then miss.
+// fit sets the linger, and the best compressibility of each topic for it. It returns the share by which the stored
+// bytes of all topics then miss.
 func (c *calibration) fit(linger time.Duration) float64 {
-	source := c.tally.wire / c.tally.records
 	c.linger, c.predicted.batchRecords = linger, c.form(linger)
-	if c.codec != 0 {
-		best := bisect(9, func(x float64) float64 { return source - c.wireBytes(x) })
-		c.Compressibility = math.Round(1000*best) / 1000
+	if slices.ContainsFunc(c.models, func(m *topicModel) bool { return m.codec != 0 }) {
+		c.fitCompressibilities()
 	}
-	c.predicted.wireBytes = c.wireBytes(c.Compressibility)
-	return math.Abs(c.predicted.wireBytes/source - 1)
+	c.predictBytes()
+	c.predicted.wireBytes = 0
+	for _, m := range c.models {
+		c.predicted.wireBytes += m.share * m.wireBytes
+	}
+	return math.Abs(c.predicted.wireBytes/c.storedBytes() - 1)
 }
 
-// bisect returns the number in [0, 1] at which a rising function is closest to 0, among the numbers that it tries.
-func bisect(rounds int, f func(float64) float64) (best float64) {
-	low, high, least := 0.0, 1.0, math.Inf(1)
-	for round := range rounds + 1 {
-		x := (low + high) / 2
-		if round == rounds && low == 0 {
-			x = 0
-		} else if round == rounds && high == 1 {
-			x = 1
+// storedBytes returns the mean size of the source's records as stored.
+func (w *workload) storedBytes() (mean float64) {
+	for _, m := range w.models {
+		mean += m.share * m.sample.wire / m.sample.records
+	}
+	return mean
+}
+
+// fitCompressibilities bisects for all topics at once, because each trial generates the records of all topics.
+func (c *calibration) fitCompressibilities() {
+	const rounds = 9
+	searches := slices.Repeat([]bisection{newBisection(rounds)}, len(c.models))
+	for range rounds + 1 {
+		for i, m := range c.models {
+			m.Compressibility = searches[i].next()
 		}
-		y := f(x)
-		if math.Abs(y) < least || math.Abs(y) == least && x < best {
-			best, least = x, math.Abs(y)
-		}
-		if y < 0 {
-			low = x
-		} else {
-			high = x
+		c.predictBytes()
+		for i, m := range c.models {
+			searches[i].observe(m.sample.wire/m.sample.records - m.wireBytes)
 		}
 	}
-	return best
+	for i, m := range c.models {
+		best := searches[i].best
+		if m.generated == 0 && m.codec != 0 {
+			best = max(1-(m.sample.wire-m.sample.batches*batchHeaderBytes)/m.sample.raw, 0)
+		}
+		m.Compressibility = math.Round(1000*best) / 1000
+	}
+}
+
+// bisection searches [0, 1] for the number at which a rising function is closest to 0. After its rounds, it takes one
+// more trial, which is an end of the range if the search has only approached that end.
+type bisection struct {
+	rounds      int // that are left
+	low, high   float64
+	best, least float64 // the best number so far, and the distance of its result from 0
+}
+
+func newBisection(rounds int) bisection {
+	return bisection{rounds: rounds, high: 1, least: math.Inf(1)}
+}
+
+// next returns the number to try.
+func (b *bisection) next() float64 {
+	switch {
+	case b.rounds == 0 && b.low == 0:
+		return 0
+	case b.rounds == 0 && b.high == 1:
+		return 1
+	}
+	return (b.low + b.high) / 2
+}
+
+// observe takes the function's result for the number that next returns.
+func (b *bisection) observe(y float64) {
+	x := b.next()
+	if math.Abs(y) < b.least || math.Abs(y) == b.least && x < b.best {
+		b.best, b.least = x, math.Abs(y)
+	}
+	if y < 0 {
+		b.low = x
+	} else {
+		b.high = x
+	}
+	b.rounds--
+}
+
+// bisect runs a bisection.
+func bisect(rounds int, f func(float64) float64) float64 {
+	b := newBisection(rounds)
+	for range rounds + 1 {
+		b.observe(f(b.next()))
+	}
+	return b.best
 }
 
 func contentBytes(r *kgo.Record) int {
@@ -161,7 +232,7 @@ func (c *calibration) form(linger time.Duration) float64 {
 			sinks[c.brokers[r.index]] = s
 		}
 		if open[r.index] < s.first {
-			open[r.index], c.batches = int32(len(c.batches)), append(c.batches, formed{first: r.at})
+			open[r.index], c.batches = int32(len(c.batches)), append(c.batches, formed{first: r.at, topic: c.topicOf[r.index]})
 		}
 		r.batch = open[r.index]
 		b := &c.batches[r.batch]
@@ -179,30 +250,60 @@ func (c *calibration) busiestShare() float64 {
 	return slices.Max(counts) / float64(len(c.trace))
 }
 
-// wireBytes returns the mean size of a record as stored, for the batches that form has found last.
-func (c *calibration) wireBytes(compressibility float64) float64 {
-	var raw float64
-	for _, b := range c.batches {
-		raw += float64(b.raw)
-	}
-	if c.codec != 0 {
-		raw *= c.shrink(compressibility, min(trialBytes/raw, trialBatches/float64(len(c.batches))))
-	}
-	return (raw + float64(batchHeaderBytes*len(c.batches))) / float64(len(c.trace))
+// topicTrace sums up the generated records of one topic.
+type topicTrace struct {
+	records, batches, raw, values float64
+	firstBatch                    int32
+	before, after                 float64 // the sizes of the batches that were compressed
 }
 
-// shrink compresses the given share of the batches, and returns the ratio of their sizes after and before.
-func (c *calibration) shrink(compressibility, share float64) float64 {
-	codecs := [len(codecNames)]kgo.CompressionCodec{kgo.NoCompression(), kgo.GzipCompression(),
-		kgo.SnappyCompression(), kgo.Lz4Compression(), kgo.ZstdCompression()}
-	compressor, _ := kgo.DefaultCompressor(codecs[c.codec]) // it fails only for an unknown codec
-	m, next := c.Model, 0
-	m.Compressibility = compressibility
+// predictBytes predicts each topic's stored bytes per record, for the batches that form has found last.
+func (c *calibration) predictBytes() {
+	traces := make([]topicTrace, len(c.models))
+	for i, b := range c.batches {
+		t := &traces[b.topic]
+		if t.batches == 0 {
+			t.firstBatch = int32(i)
+		}
+		t.records, t.batches, t.raw = t.records+float64(b.records), t.batches+1, t.raw+float64(b.raw)
+	}
+	for _, r := range c.trace {
+		traces[c.topicOf[r.index]].values += float64(r.value)
+	}
+	if slices.ContainsFunc(c.models, func(m *topicModel) bool { return m.codec != 0 }) {
+		c.compress(traces)
+	}
+	for i, m := range c.models {
+		t := &traces[i]
+		m.generated, m.batchRecords = int(t.records), ratio(t.records, t.batches)
+		if m.generated == 0 {
+			m.wireBytes = m.sample.wire / m.sample.records
+			continue
+		}
+		if len(c.models) > 1 { // a topic's few records can miss its mean size
+			t.raw += t.records*m.Sizes.Mean()*(1-m.Tombstones) - t.values
+		}
+		if t.before > 0 {
+			t.raw *= t.after / t.before
+		}
+		m.wireBytes = (t.raw + batchHeaderBytes*t.batches) / t.records
+	}
+}
+
+// compress compresses some batches of each topic that has a codec.
+func (c *calibration) compress(traces []topicTrace) {
+	part := max(1/float64(len(c.models)), trialPartMin)
 	payloads, counts := map[int32][]byte{}, map[int32]int32{}
 	var body []byte
-	_ = c.generate(m, len(c.trace), func(at time.Duration, _ int, r *kgo.Record) { // the model has been accepted before
+	next := 0
+	// The generator has accepted the model before, so it cannot fail.
+	_ = c.generate(c.model(), len(c.trace), func(at time.Duration, _ int, r *kgo.Record) {
 		batch := c.trace[next].batch
-		if next++; shape.Spaced(uint64(batch)) >= share {
+		next++
+		topic := c.batches[batch].topic
+		t := &traces[topic]
+		chosen := batch == t.firstBatch || shape.Spaced(uint64(batch)) < part*min(trialBytes/t.raw, trialBatches/t.batches)
+		if !chosen || c.models[topic].codec == 0 || float64(len(payloads[batch])) > 4*part*trialBytes {
 			return
 		}
 		encoded := kmsg.Record{TimestampDelta64: (at - c.batches[batch].first).Milliseconds(),
@@ -214,43 +315,83 @@ func (c *calibration) shrink(compressibility, share float64) float64 {
 		payloads[batch] = kbin.AppendVarintBytes(payloads[batch], body[1:])
 		counts[batch]++
 	})
-	var before, after int
 	var buffer bytes.Buffer
-	for _, payload := range payloads {
+	for batch, payload := range payloads {
+		topic := c.batches[batch].topic
 		buffer.Reset()
-		compressed, _ := compressor.Compress(&buffer, payload)
-		before, after = before+len(payload), after+min(len(compressed), len(payload)) // the client sends the smaller
+		compressed, _ := c.compressor(c.models[topic].codec).Compress(&buffer, payload)
+		traces[topic].before += float64(len(payload))
+		traces[topic].after += float64(min(len(compressed), len(payload))) // the client sends the smaller
 	}
-	return float64(after) / float64(before)
 }
 
-// notePredictions notes the properties of the source that the workload misses.
+func (c *calibration) compressor(codec int) kgo.Compressor {
+	codecs := [len(codecNames)]kgo.CompressionCodec{kgo.NoCompression(), kgo.GzipCompression(),
+		kgo.SnappyCompression(), kgo.Lz4Compression(), kgo.ZstdCompression()}
+	if c.compressors[codec] == nil {
+		c.compressors[codec], _ = kgo.DefaultCompressor(codecs[codec]) // it fails only for an unknown codec
+	}
+	return c.compressors[codec]
+}
+
+// notePredictions reports the properties of the source that the workload misses.
 func (w *workload) notePredictions(r *report) {
 	t, p := w.tally, w.predicted
-	if source := t.wire / t.records; differ(p.wireBytes, source) {
-		cause := "its records are encoded differently"
-		switch {
-		case w.tinyShare() > 0.1:
-			cause = "a tombstone or a value below 40 bytes needs a record header of 46 bytes for verification"
-		case w.Compressibility > 0.9:
-			cause = "the 40 bytes of verification data in each value compress badly"
-		case differ(p.batchRecords, t.records/t.batches):
-			cause = "its batches differ"
-		case w.Keys != "none" && t.keyBytes < generatedKeyBytes*t.records:
-			cause = "its keys have 16 bytes"
-		}
-		r.notef("the workload stores %.0f bytes per record instead of %.0f: %s", p.wireBytes, source, cause)
-	}
-	if source := t.records / t.batches; differ(p.batchRecords, source) {
-		r.notef("the workload has %.1f records per batch instead of %.1f", p.batchRecords, source)
+	if len(w.models) == 1 {
+		w.models[0].notePredictions("", r)
+	} else {
+		w.noteTopicPredictions(r)
 	}
 	// The margin allows for the random error of the trace.
-	if source := w.busiest(); w.Keys != "none" && differ(p.busiest, source) && math.Abs(p.busiest-source) > 0.02 {
-		r.notef("the workload's busiest partition gets %s of the records instead of %s, because each key stays in one "+
-			"partition", percent(p.busiest), percent(source))
+	keyed := slices.ContainsFunc(w.models, func(m *topicModel) bool { return m.Keys != "none" })
+	if source := w.busiest(); keyed && differ(p.busiest, source) && math.Abs(p.busiest-source) > 0.02 {
+		r.differf("the workload's busiest partition gets %s of the records instead of %s, because each key stays in "+
+			"one partition", percent(p.busiest), percent(source))
+	}
+	if span := time.Duration(t.spans / t.batches * 1e6); w.linger > 2*span+5*time.Millisecond {
+		r.differf("the records of one of the source's batches lie within %v, but the workload spreads its records "+
+			"over each second, and waits up to %v for a batch", span.Round(100*time.Microsecond), w.linger)
 	}
 	if w.linger > lingerLong {
-		r.notef("the source's stored bytes need a linger of %v, which is part of every latency: to shorten it, edit "+
+		r.differf("the source's stored bytes need a linger of %v, which is part of every latency: to shorten it, edit "+
 			"the key linger in the file", w.linger)
+	}
+}
+
+func (w *workload) noteTopicPredictions(r *report) {
+	if source := w.storedBytes(); differ(w.predicted.wireBytes, source) {
+		r.differf("the workload stores %.0f bytes per record instead of %.0f in all topics together",
+			w.predicted.wireBytes, source)
+	}
+	for _, m := range w.models {
+		if m.generated < predictedMin {
+			r.notef("not measured: how well the batches of topic %s match, because it has too few of the records",
+				m.source.name)
+		} else {
+			m.notePredictions(" in topic "+m.source.name, r)
+		}
+	}
+}
+
+// notePredictions reports the properties of a topic that the workload misses. The first argument names the topic.
+func (m *topicModel) notePredictions(where string, r *report) {
+	s := m.sample
+	batchesDiffer := differ(m.batchRecords, s.records/s.batches)
+	if source := s.wire / s.records; differ(m.wireBytes, source) {
+		cause := "its records are encoded differently"
+		switch {
+		case m.tinyShare() > 0.1:
+			cause = "a tombstone or a value below 40 bytes needs a record header of 46 bytes for verification"
+		case m.Compressibility > 0.9:
+			cause = "the 40 bytes of verification data in each value compress badly"
+		case batchesDiffer:
+			cause = "its batches differ"
+		case m.Keys != "none" && s.keyBytes < generatedKeyBytes*s.records:
+			cause = "its keys have 16 bytes"
+		}
+		r.differf("the workload stores %.0f bytes per record instead of %.0f%s: %s", m.wireBytes, source, where, cause)
+	}
+	if batchesDiffer {
+		r.differf("the workload has %.1f records per batch instead of %.1f%s", m.batchRecords, s.records/s.batches, where)
 	}
 }

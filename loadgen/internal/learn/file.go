@@ -2,6 +2,7 @@ package learn
 
 import (
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"strconv"
@@ -11,6 +12,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"dyno/internal/textfile"
+	"dyno/loadgen/internal/shape"
 )
 
 const lineWidth = 100
@@ -73,7 +75,7 @@ func (w *workload) file(r *report) []byte {
 	var y yamlWriter
 	y.WriteString(paragraph("# ", "# ", "dyno learn wrote this workload for dyno load --workload. It holds "+
 		"statistics, and no content of any record. The source is "+w.describeSource()+"."))
-	y.WriteString(r.format("# "))
+	y.WriteString(r.format("# ", math.MaxInt))
 	if p := &w.pace; p.rate > 0 {
 		y.section("The mean rate is in records per second. --rate 3x triples it.")
 		y.set("rate", number(p.rate, 4))
@@ -91,10 +93,11 @@ func (w *workload) file(r *report) []byte {
 		w.writeRecords(&y)
 		w.writeBatches(&y)
 	}
+	w.writeTopics(&y)
 	if w.groups > 0 {
-		y.section("The groups are those with committed offsets. --consumers 0 leaves them out.")
+		y.section("The groups are those that read the topics actively. --consumers 0 leaves them out.")
 		y.set("groups", strconv.Itoa(w.groups))
-		y.set("consumers", strconv.Itoa(max(w.consumers, 1)))
+		y.set("consumers", strconv.Itoa(w.consumers))
 	}
 	return []byte(y.String())
 }
@@ -125,11 +128,7 @@ func (w *workload) writeRecords(y *yamlWriter) {
 	y.section("The sizes of the values in bytes, each with its percentage: " + w.describeSizes() + ".")
 	y.WriteString("size:\n")
 	for _, r := range w.Sizes.Ranges {
-		sizes := strconv.Itoa(r.From)
-		if r.To > r.From {
-			sizes += "-" + strconv.Itoa(r.To)
-		}
-		y.set("  "+sizes, number(100*r.Share, 4))
+		y.set("  "+formatRange(r), number(100*r.Share, 4))
 	}
 	if w.Keys != "none" {
 		y.section("This distribution fits the frequencies of the keys best.")
@@ -142,24 +141,70 @@ func (w *workload) writeRecords(y *yamlWriter) {
 		y.section("One record header stands for the source's record headers and for the rest of its keys.")
 		y.set("header-bytes", strconv.Itoa(w.HeaderBytes))
 	}
-	_, largest := w.Sizes.Bounds()
-	if largest += w.HeaderBytes; w.compacted || largest > messageBytesDefault {
+	if shared := w.sharedConfigs(); len(shared) > 0 {
 		y.section("These configs apply with --create.")
 		y.WriteString("topic-config:\n")
+		for _, name := range slices.Sorted(maps.Keys(shared)) {
+			y.set("  "+name, shared[name])
+		}
 	}
-	if w.compacted {
-		y.set("  "+policy, "compact")
+}
+
+func formatRange(r shape.SizeRange) string {
+	if r.To > r.From {
+		return fmt.Sprintf("%d-%d", r.From, r.To)
 	}
-	if largest > messageBytesDefault {
-		y.set("  max.message.bytes", strconv.Itoa(largest+largest/8))
+	return strconv.Itoa(r.From)
+}
+
+// writeTopics writes the shape of each of several topics.
+func (w *workload) writeTopics(y *yamlWriter) {
+	if len(w.topics) == 1 {
+		return
 	}
+	y.section("Each topic's own settings replace the settings above, and a flag replaces both. The names with dots " +
+		"are topic configs. A producer sends a run of records to the topic in a row.")
+	y.WriteString("topic-shapes:\n")
+	var shared map[string]string
+	if w.models != nil {
+		shared = w.sharedConfigs()
+	}
+	for i, t := range w.topics {
+		properties := []string{"partitions=" + strconv.Itoa(len(t.partitions))}
+		if w.models != nil {
+			properties = append(properties, w.models[i].properties(&w.Records, shared)...)
+		}
+		y.WriteString("  # " + t.name + "\n" + fill(fmt.Sprintf("  %d: ", i), "    ", properties))
+	}
+}
+
+// properties returns the settings in which a topic differs from the mix and the shared configs.
+func (m *topicModel) properties(mix *Records, shared map[string]string) (list []string) {
+	add := func(name, value, inherited string) {
+		if value != inherited {
+			list = append(list, name+"="+value)
+		}
+	}
+	add("run", strconv.Itoa(max(m.run, 1)), "1")
+	add("keys", m.Keys, mix.Keys)
+	add("tombstones", number(m.Tombstones, 3), number(mix.Tombstones, 3))
+	add("header-bytes", strconv.Itoa(m.HeaderBytes), strconv.Itoa(mix.HeaderBytes))
+	add("compressibility", number(m.Compressibility, 3), "0")
+	for _, name := range slices.Sorted(maps.Keys(m.configs)) {
+		add(name, m.configs[name], shared[name])
+	}
+	var sizes []string
+	for _, r := range m.Sizes.Ranges {
+		sizes = append(sizes, formatRange(r)+"="+number(100*r.Share, 4))
+	}
+	return append(list, "size="+strings.Join(sizes, ","))
 }
 
 func (w *workload) writeBatches(y *yamlWriter) {
 	y.section("These settings are calibrated to the source's batches: " + w.describeBatches() + ".")
 	y.set("compression", codecNames[w.codec])
-	if w.codec != 0 {
-		y.set("compressibility", number(w.Compressibility, 3))
+	if m := w.models[0]; len(w.models) == 1 && m.codec != 0 {
+		y.set("compressibility", number(m.Compressibility, 3))
 	}
 	y.set("linger", strings.ReplaceAll(w.linger.String(), "µ", "u"))
 	if w.StickyBytes > 0 {
@@ -202,7 +247,34 @@ func (w *workload) describeBatches() string {
 		t.records/t.batches, t.wire/t.records, (t.raw+t.batches*batchHeaderBytes)/t.records)
 }
 
-// summary returns a table of what was learnt, followed by the notes.
+func (w *workload) describeLinger() string {
+	if w.linger == 0 {
+		return "none"
+	}
+	return w.linger.String() + ", chosen to match the batches; it is part of every response time, and dyno load " +
+		"also reports the time at the cluster"
+}
+
+func (w *workload) describeKeys() string {
+	if len(w.models) == 1 {
+		return w.Keys
+	}
+	keyless := func(m *topicModel) bool { return m.Keys == "none" }
+	return fmt.Sprintf("in %d of %d topics; the file has each topic's own records, partitions and configs",
+		len(slices.DeleteFunc(slices.Clone(w.models), keyless)), len(w.models))
+}
+
+func (w *workload) describeGroups() string {
+	switch {
+	case !w.groupsUnknown:
+		return strconv.Itoa(w.groups)
+	case w.groups == 0:
+		return "not measured"
+	}
+	return "at least " + strconv.Itoa(w.groups)
+}
+
+// summary returns a table of what was learnt, followed by the notes and the differences.
 func (w *workload) summary(r *report, received int64) string {
 	var b strings.Builder
 	row := func(name, text string) {
@@ -220,15 +292,17 @@ func (w *workload) summary(r *report, received int64) string {
 	if w.Sizes != nil {
 		row("value bytes", w.describeSizes())
 		row("batches", "codec "+codecNames[w.codec]+", "+w.describeBatches())
-		row("keys", w.Keys)
+		row("linger", w.describeLinger())
+		row("keys", w.describeKeys())
+		row("producers", strconv.Itoa(w.Producers))
 	}
 	count := 0
 	for _, t := range w.topics {
 		count += len(t.partitions)
 	}
 	row("partitions", fmt.Sprintf("%d; the busiest has %s of the records", count, percent(w.busiest())))
-	row("groups", strconv.Itoa(w.groups))
-	return b.String() + r.format("")
+	row("groups", w.describeGroups())
+	return b.String() + r.format("", sameKindMax)
 }
 
 // flags returns the flags that dyno load needs to run three times the workload on new topics.
@@ -240,7 +314,7 @@ func (w *workload) flags() string {
 	if w.pace.duration > 10*time.Minute {
 		text += " --duration 5m"
 	}
-	if rf := slices.MaxFunc(w.topics, func(a, b *topic) int { return a.replicas - b.replicas }).replicas; rf > 1 {
+	if rf := w.replicas(); rf > 1 {
 		text += " --rf " + strconv.Itoa(rf)
 	}
 	return text

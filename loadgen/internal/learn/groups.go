@@ -4,73 +4,156 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"math"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
+
+// A group reads a topic actively if it has committed an offset behind the start of the period, or if the topic is
+// assigned to one of its members. If the assignments are unknown, any commit of a group that has members counts.
 
 const groupsPerRequest = 100
 
-// countGroups counts the groups that have committed an offset for each topic. It returns the median number of members
-// of the active groups among them, or 0.
-func (s *source) countGroups(ctx context.Context) (members int) {
+// readers describes the consumer groups of the topics.
+type readers struct {
+	sizes   []int // the numbers of members of the active groups that have members
+	dormant int   // the groups that have commits for the topics, but read none of them actively
+	unknown error // why groups may be missing
+}
+
+// findReaders counts the groups that read each topic actively.
+func (s *source) findReaders(ctx context.Context) *readers {
 	defer s.meter.restrict(s.meter.left() / 8)()
-	adm := kadm.NewClient(s.cl)
+	adm, found := kadm.NewClient(s.cl), &readers{}
 	var listed kadm.ListedGroups
-	err := s.retry(ctx, func(ctx context.Context) (err error) {
+	found.unknown = s.retry(ctx, func(ctx context.Context) (err error) {
 		listed, err = adm.ListGroups(ctx)
 		return err
 	})
-	var sizes []int
 	for page := range slices.Chunk(listed.Groups(), groupsPerRequest) {
 		if stop := s.meter.pace(ctx); stop != nil || s.meter.left() <= 0 {
-			err = cmp.Or(stop, errBudget)
+			found.unknown = cmp.Or(stop, errBudget)
 			break
 		}
-		some, failed := s.countPage(ctx, adm, page)
-		if sizes, err = append(sizes, some...), cmp.Or(err, failed); errors.Is(failed, context.DeadlineExceeded) {
+		err := s.countPage(ctx, adm, listed, page, found)
+		if found.unknown = cmp.Or(found.unknown, err); errors.Is(err, context.DeadlineExceeded) {
 			break
 		}
 	}
-	if err != nil && ctx.Err() == nil {
-		s.report.notef("some consumer groups may be missing from the count: %v", err)
+	if errors.Is(found.unknown, kerr.GroupAuthorizationFailed) {
+		found.unknown = errors.New("this user lacks the right Describe on some groups")
+	} else if found.unknown == nil && s.hidesGroups(ctx) {
+		found.unknown = errors.New("this user lacks the right Describe on the cluster, so the brokers list only the " +
+			"groups that the user may describe")
 	}
-	if slices.Sort(sizes); len(sizes) == 0 {
-		return 0
-	}
-	return sizes[len(sizes)/2]
+	return found
 }
 
-// countPage counts some groups. It returns the number of members of each active group that reads one of the topics.
-func (s *source) countPage(ctx context.Context, adm *kadm.Client, groups []string) (sizes []int, err error) {
+// hidesGroups reports whether the brokers are known to omit groups from their lists, which they do without an error.
+func (s *source) hidesGroups(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, s.timeout)
 	defer cancel()
-	var readers []string
-	for name, group := range adm.FetchManyOffsets(ctx, groups...) {
-		if err = cmp.Or(err, group.Err); s.countGroup(group.Fetched) {
-			readers = append(readers, name)
-		}
+	req := kmsg.NewPtrDescribeClusterRequest()
+	req.IncludeClusterAuthorizedOperations = true
+	resp, err := req.RequestWith(ctx, s.cl)
+	if err != nil || resp.ErrorCode != 0 || resp.ClusterAuthorizedOperations == math.MinInt32 {
+		return false
 	}
-	if len(readers) > 0 {
-		described, _ := adm.DescribeGroups(ctx, readers...) // the number of members is optional
-		for _, group := range described {
-			if len(group.Members) > 0 {
-				sizes = append(sizes, len(group.Members))
-			}
-		}
-	}
-	return sizes, cmp.Or(ctx.Err(), err)
+	return resp.ClusterAuthorizedOperations&(1<<kmsg.ACLOperationDescribe) == 0
 }
 
-// countGroup counts a group for each topic for which it has committed an offset, and reports whether there is one.
-func (s *source) countGroup(offsets kadm.OffsetResponses) (reads bool) {
+// countPage counts some groups.
+func (s *source) countPage(ctx context.Context, adm *kadm.Client, listed kadm.ListedGroups, page []string,
+	found *readers) error {
+	ctx, cancel := context.WithTimeout(ctx, s.timeout)
+	defer cancel()
+	commits := adm.FetchManyOffsets(ctx, page...)
+	live := slices.DeleteFunc(slices.Clone(page), func(name string) bool { return listed[name].State == "Empty" })
+	var described kadm.DescribedGroups
+	var err error
+	if len(live) > 0 {
+		described, err = adm.DescribeGroups(ctx, live...)
+	}
+	for _, name := range page {
+		err = cmp.Or(err, commits[name].Err)
+		state := listed[name].State
+		s.countGroup(commits[name].Fetched, described[name], state != "" && state != "Empty" && state != "Dead", found)
+	}
+	return cmp.Or(ctx.Err(), err)
+}
+
+// countGroup counts a group for each topic that it reads actively. The argument named joined is true if the list of
+// groups says that the group has members. DescribeGroups does not show the members of a KIP-848 group.
+func (s *source) countGroup(commits kadm.OffsetResponses, group kadm.DescribedGroup, joined bool, found *readers) {
+	assigned := group.AssignedPartitions()
+	joined = joined || len(group.Members) > 0
+	var active, committed bool
 	for _, t := range s.topics {
-		for _, committed := range offsets[t.wireName] {
-			if committed.Err == nil && committed.At >= 0 {
-				t.groups, reads = t.groups+1, true
-				break
-			}
+		has, recent := t.findCommits(commits[t.wireName])
+		committed = committed || has
+		if recent || len(assigned[t.wireName]) > 0 || has && joined && len(assigned) == 0 {
+			active = true
+			t.groups++
 		}
 	}
-	return reads
+	if active && len(group.Members) > 0 {
+		found.sizes = append(found.sizes, len(group.Members))
+	} else if !active && committed {
+		found.dormant++
+	}
+}
+
+// findCommits reports whether a group has a commit for the topic, and whether it has read a record of the period.
+func (t *topic) findCommits(commits map[int32]kadm.OffsetResponse) (has, recent bool) {
+	for number, commit := range commits {
+		if commit.Err != nil || commit.At < 0 || number < 0 || int(number) >= len(t.partitions) {
+			continue
+		}
+		p := t.partitions[number]
+		has = true
+		recent = recent || p.offsets() > 0 && commit.At > p.bounds[0]
+	}
+	return has, recent
+}
+
+// fitGroups chooses the number of groups that reads as many records as the source's groups do.
+func (w *workload) fitGroups(found *readers, r *report) {
+	var reads float64
+	for i, t := range w.topics {
+		reads += w.topicShare(i) * float64(t.groups)
+	}
+	w.groups = int(math.Round(reads))
+	if reads > 0.1 {
+		w.groups = max(w.groups, 1)
+	}
+	if w.groupsUnknown = found.unknown != nil; w.groupsUnknown {
+		r.notef("not measured: some consumer groups may be missing from the count: %v", found.unknown)
+	}
+	if found.dormant > 0 {
+		r.notef("groups that have no members on the topics and have read no record of the period are left out: %d",
+			found.dormant)
+	}
+	if slices.ContainsFunc(w.topics, func(t *topic) bool { return t.groups != w.groups }) {
+		r.differf("the topics have different numbers of groups, %.1f for the mean record, but the workload has %d for "+
+			"every topic", reads, w.groups)
+	}
+	if w.groups == 0 {
+		return
+	}
+	if len(w.topics) > 1 {
+		r.differf("each group of the workload reads only one topic")
+	}
+	if len(found.sizes) == 0 {
+		w.consumers = 1
+		r.notef("not measured: the members of the groups, because the brokers show none; each group gets one member")
+		return
+	}
+	slices.Sort(found.sizes)
+	w.consumers = min(found.sizes[len(found.sizes)/2], w.Partitions, max(membersMax/(w.groups*len(w.topics)), 1))
+	if least, most := found.sizes[0], slices.Max(found.sizes); least != w.consumers || most != w.consumers {
+		r.differf("the groups have %d to %d members, but each group of the workload has %d", least, most, w.consumers)
+	}
 }

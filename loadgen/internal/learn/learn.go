@@ -14,7 +14,7 @@ import (
 
 // Options configures Run. Only Progress is optional.
 type Options struct {
-	Topics   []string
+	Topics   []string      // names, or patterns in the syntax of path.Match
 	Last     time.Duration // the longest period
 	MaxBytes int64
 	ReadRate int64         // bytes per second
@@ -29,33 +29,6 @@ type Result struct {
 	File    []byte
 	Summary string
 	Flags   string // for dyno load
-}
-
-// report collects what the user must know about the result.
-type report struct {
-	notes    []string
-	failures []string // each makes the result incomplete
-}
-
-func (r *report) notef(format string, args ...any) {
-	r.notes = append(r.notes, fmt.Sprintf(format, args...))
-}
-
-func (r *report) failf(format string, args ...any) {
-	if text := fmt.Sprintf(format, args...); !slices.Contains(r.failures, text) {
-		r.failures = append(r.failures, text)
-	}
-}
-
-// format returns the failures and the notes, with a prefix before each line.
-func (r *report) format(prefix string) (text string) {
-	for _, failure := range r.failures {
-		text += paragraph(prefix+"incomplete  ", prefix+"            ", failure)
-	}
-	for _, note := range r.notes {
-		text += paragraph(prefix+"note        ", prefix+"            ", note)
-	}
-	return text
 }
 
 // joinFirst returns an error that holds the first few of the texts, or nil if there are none.
@@ -85,10 +58,10 @@ func Run(ctx context.Context, like *kgo.Client, o Options) (*Result, error) {
 	if ctx.Err() != nil && w == nil {
 		return nil, errors.New("interrupted before anything was learnt")
 	} else if w == nil {
-		return nil, cmp.Or(err, joinFirst(append(s.report.failures, s.report.notes...)))
+		return nil, cmp.Or(err, joinFirst(texts(append(s.report.failures, s.report.notes...))))
 	}
 	return &Result{File: w.file(s.report), Summary: w.summary(s.report, m.received()), Flags: w.flags()},
-		joinFirst(s.report.failures)
+		joinFirst(texts(s.report.failures))
 }
 
 // learn returns nil if nothing was learnt. The error or the report then says why.
@@ -102,8 +75,9 @@ func (s *source) learn(ctx context.Context, o *Options) (*workload, error) {
 		return nil, nil
 	}
 	per := s.findPeriod(ctx, o.Last)
-	s.readPolicies(ctx)
-	members := s.countGroups(ctx)
+	s.findSpans(ctx, per)
+	s.readConfigs(ctx)
+	readers := s.findReaders(ctx)
 	t := s.sample(ctx, per, func(done float64) {
 		if o.Progress != nil {
 			o.Progress(done, s.meter.received())
@@ -121,7 +95,7 @@ func (s *source) learn(ctx context.Context, o *Options) (*workload, error) {
 	}
 	w.pace = s.findPace(ctx, t, w.records, o.Watch)
 	w.Rate, w.Curve = cmp.Or(w.pace.rate, rateAssumed), w.pace.curve
-	w.fitGroups(members, r)
+	w.fitGroups(readers, r)
 	if t.seen == 0 {
 		return w, nil
 	} else if t.seen < 1000 {
@@ -132,14 +106,21 @@ func (s *source) learn(ctx context.Context, o *Options) (*workload, error) {
 		r.notef("the sample has only %d records, so the workload is a rough estimate%s", t.seen, advice)
 	}
 	w.fitRecords(r)
+	w.fitProducers(r)
 	w.noteSampleError(r)
 	w.fitCodec(r)
 	w.fitTransactions(r)
+	w.fitConfigs(r)
 	w.compareTopics(r)
 	if err := w.calibrate(o.Generate); err != nil {
 		r.failf("failed to calibrate the batches: %v", err)
 	} else {
 		w.notePredictions(r)
 	}
+	changes := "changes of the rate"
+	if w.pace.resolution > 0 {
+		changes += " within " + w.pace.resolution.String()
+	}
+	r.notef("not measured: the producers' acks, linger and batch size, the consumers' settings, and %s", changes)
 	return w, nil
 }

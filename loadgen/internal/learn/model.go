@@ -1,6 +1,7 @@
 package learn
 
 import (
+	"maps"
 	"math"
 	"slices"
 	"time"
@@ -20,21 +21,30 @@ const (
 )
 
 // The model has at most these numbers of clients, so that one process can run it.
-const producersMax, consumersMax = 16, 32
+const producersMax, membersMax = 128, 512
 
-// Model holds the settings that decide which records the generator sends.
-type Model struct {
-	Rate            float64 // records per second
-	Curve           []float64
+// Records describes the records of one topic, or the mix of all topics.
+type Records struct {
 	Sizes           *shape.Sizes // nil if unknown
 	Keys            string
 	HeaderBytes     int
 	Tombstones      float64
 	Compressibility float64
-	Weights         shape.Weights
-	Partitions      int // of each topic
-	Producers       int
-	StickyBytes     int
+
+	sample *profile
+	sizes  []weighted
+}
+
+// Model holds the settings that decide which records the generator sends.
+type Model struct {
+	Records
+	Rate        float64 // records per second
+	Curve       []float64
+	Weights     shape.Weights
+	Shapes      *shape.Topics // nil for a single topic
+	Partitions  int           // the most that a topic has
+	Producers   int
+	StickyBytes int
 }
 
 // workload is everything that was learnt.
@@ -44,16 +54,16 @@ type workload struct {
 	topics  []*topic // those with records in the period
 	records float64  // in the period
 	tally   *tally
-	sizes   []weighted
+	models  []*topicModel // one for each topic; nil if no record was read
 
-	codec        int
-	linger       time.Duration
-	transactions bool
-	commitEvery  time.Duration
-	abortShare   float64
-	compacted    bool
-	groups       int
-	consumers    int
+	codec         int
+	linger        time.Duration
+	transactions  bool
+	commitEvery   time.Duration
+	abortShare    float64
+	groups        int
+	consumers     int
+	groupsUnknown bool // some groups may be missing
 
 	// The calibration predicts these properties of the workload.
 	predicted struct{ batchRecords, wireBytes, busiest float64 }
@@ -61,7 +71,7 @@ type workload struct {
 
 // newWorkload divides the records among the topics and partitions.
 func newWorkload(topics []*topic, t *tally, r *report) *workload {
-	w := &workload{tally: t, Model: Model{Keys: "none", Producers: producersDefault}}
+	w := &workload{tally: t, Model: Model{Records: Records{Keys: "none"}, Producers: producersDefault}}
 	for _, topic := range topics {
 		if counts := t.written(topic); sum(counts) > 0 {
 			w.topics, w.records = append(w.topics, topic), w.records+sum(counts)
@@ -71,9 +81,6 @@ func newWorkload(topics []*topic, t *tally, r *report) *workload {
 		} else if slices.ContainsFunc(topic.partitions, hasRecords) {
 			r.notef("topic %s has no records in the period, and is left out", topic.name)
 		}
-	}
-	for i, counts := range w.Weights.Partitions {
-		w.Weights.Partitions[i] = append(counts, make([]float64, w.Partitions-len(counts))...)
 	}
 	return w
 }
@@ -89,57 +96,48 @@ func (w *workload) busiest() (share float64) {
 	return share
 }
 
-// fitGroups chooses the number of groups that reads as many records as the source's groups do.
-func (w *workload) fitGroups(members int, r *report) {
-	var reads float64
-	for i, t := range w.topics {
-		reads += w.topicShare(i) * float64(t.groups)
+// fitRecords chooses the sizes, the keys and the record headers for a sample. The keys are drawn as in the last
+// argument.
+func fitRecords(sample *profile, keys func() string) Records {
+	m := Records{Keys: "none", sample: sample}
+	// Keys and record headers that the generator lacks become one record header, which has two bytes of lengths.
+	extra := (sample.keyBytes+sample.headerBytes)/sample.records - 2
+	sizes := maps.Clone(sample.sizes)
+	if sample.keyed >= sample.records/2 {
+		m.Keys = keys()
 	}
-	w.groups, w.consumers = int(math.Round(reads)), min(members, w.Partitions, consumersMax)
-	if reads > 0.1 {
-		w.groups = max(w.groups, 1)
+	if m.Keys != "none" {
+		m.Tombstones = min(sample.tombstones/sample.records, 1)
+		extra -= generatedKeyBytes
+	} else if sample.tombstones > 0 {
+		sizes[0] += sample.tombstones
 	}
-	if slices.ContainsFunc(w.topics, func(t *topic) bool { return t.groups != w.groups }) {
-		r.notef("the topics have different numbers of groups, %.1f for the mean record, but the workload has %d for "+
-			"every topic", reads, w.groups)
+	if len(sizes) == 0 { // there are only tombstones
+		sizes[0] = 1
 	}
+	m.sizes = sortedSizes(sizes)
+	m.Sizes = &shape.Sizes{Ranges: fitSizes(m.sizes, meanOf(m.sizes))}
+	if extra -= m.tinyShare() * proofHeaderBytes; extra >= paddingMin {
+		m.HeaderBytes = min(int(math.Round(extra)), paddingMax)
+	}
+	return m
 }
 
-// fitRecords chooses the sizes, the keys and the record headers.
-func (w *workload) fitRecords(r *report) {
+// fitProducers chooses the number of producers.
+func (w *workload) fitProducers(r *report) {
 	t := w.tally
-	keyed := t.keyed / t.records
-	if keyed > 0.1 && keyed < 0.9 {
-		r.notef("%s of the records have a key, but a workload has keys in all records or in none", percent(keyed))
+	seen := t.producersAtOnce()
+	w.Producers = min(max(seen, producersDefault), producersMax)
+	switch share := t.anonymous / t.records; {
+	case share > 0.1:
+		r.notef("not measured: the number of producers, because %s of the records have no producer id; the "+
+			"workload has %d idempotent producers", percent(share), w.Producers)
+	case seen != w.Producers:
+		r.differf("the workload has %d producers instead of %d", w.Producers, seen)
 	}
-	// Keys and record headers that the generator lacks become one record header, which has two bytes of lengths.
-	extra := (t.keyBytes+t.headerBytes)/t.records - 2
-	if keyed >= 0.5 {
-		var most map[uint64]keyCount
-		var weight float64
-		for _, topic := range w.topics {
-			var own float64
-			for _, c := range t.keys[topic] {
-				own += float64(c.weight)
-			}
-			if own > weight {
-				most, weight = t.keys[topic], own
-			}
-		}
-		w.Keys, w.Tombstones = summarizeKeys(most).fitKeys(), t.tombstones/t.records
-		extra -= generatedKeyBytes
-	} else if t.tombstones > 0 {
-		t.sizes[0] += t.tombstones
+	if len(w.topics) > 1 {
+		r.differf("every producer of the workload writes to every topic")
 	}
-	if len(t.sizes) == 0 { // there are only tombstones
-		t.sizes[0] = 1
-	}
-	w.sizes = sortedSizes(t.sizes)
-	w.Sizes = &shape.Sizes{Ranges: fitSizes(w.sizes, meanOf(w.sizes))}
-	if extra -= w.tinyShare() * proofHeaderBytes; extra >= paddingMin {
-		w.HeaderBytes = min(int(math.Round(extra)), paddingMax)
-	}
-	w.Producers = min(max(int(quantile(t.producers, 0.5)), producersDefault), producersMax)
 }
 
 // noteSampleError notes if the sizes vary too much for the sample. The error is twice the standard error of the mean.
@@ -156,25 +154,48 @@ func (w *workload) noteSampleError(r *report) {
 }
 
 // tinyShare returns the share of the records whose value cannot hold the verification header.
-func (w *workload) tinyShare() (share float64) {
-	for _, size := range w.sizes {
+func (m *Records) tinyShare() (share float64) {
+	for _, size := range m.sizes {
 		if size.value < proof.HeaderBytes {
 			share += size.weight
 		}
 	}
-	return w.Tombstones + (1-w.Tombstones)*share
+	return m.Tombstones + (1-m.Tombstones)*share
 }
 
-// fitCodec chooses the codec with the most bytes. If compression saves anything, it chooses a codec that compresses.
+// fitCodec chooses the producers' codec, which is the codec with the most bytes. If compression saves anything, it
+// chooses a codec that compresses. A topic with its own compression.type does not reveal the codec of its producers.
 func (w *workload) fitCodec(r *report) {
-	t, first := w.tally, 0
-	if t.wire-t.batches*batchHeaderBytes < 0.95*t.raw {
+	var bytes [len(codecNames)]float64
+	var stored float64
+	for _, m := range w.models {
+		if _, own := m.source.ownCodec(); own {
+			continue
+		}
+		scale := m.share / m.sample.records
+		stored += scale * (m.sample.wire - m.sample.batches*batchHeaderBytes)
+		for codec, raw := range m.sample.codecs {
+			bytes[codec] += scale * raw
+		}
+	}
+	first := 0
+	if stored < 0.95*sum(bytes[:]) {
 		first = 1
 	}
-	w.codec = first + slices.Index(t.codecs[first:], slices.Max(t.codecs[first:]))
-	if share := t.codecs[w.codec] / t.raw; share < 0.9 {
-		r.notef("the codecs are mixed: %s has %s of the uncompressed bytes, but the workload uses it for all records",
+	w.codec = first + slices.Index(bytes[first:], slices.Max(bytes[first:]))
+	if share := bytes[w.codec] / sum(bytes[:]); share < 0.9 {
+		r.differf("the codecs are mixed: %s has %s of the uncompressed bytes, but the workload uses it for all records",
 			codecNames[w.codec], percent(share))
+	}
+	for _, m := range w.models {
+		var own bool
+		if m.codec, own = m.source.ownCodec(); !own {
+			m.codec = w.codec
+			continue
+		}
+		r.notef("not measured: the producers' codec for topic %s, whose compression.type makes the brokers store the "+
+			"codec %s; the workload copies that config, and its producers use the codec %s", m.source.name,
+			codecNames[m.codec], codecNames[w.codec])
 	}
 }
 
@@ -188,6 +209,10 @@ func (w *workload) fitTransactions(r *report) {
 	w.transactions = share >= 0.5
 	r.notef("%s of the records are transactional: the rate includes aborted records, and excludes the markers, which "+
 		"take %s of the offsets", percent(share), percent(t.markers/t.offsets))
+	if share > 0.01 && share < 0.99 {
+		r.differf("only some of the source's records are transactional, but a workload has transactions for all " +
+			"records or for none")
+	}
 	if w.transactions {
 		w.abortShare = ratio(t.aborts, t.markers)
 		w.commitEvery = 100 * time.Millisecond
@@ -196,34 +221,6 @@ func (w *workload) fitTransactions(r *report) {
 			w.commitEvery = min(w.commitEvery, commitEveryMax)
 		}
 	}
-}
-
-// compareTopics notes the compacted topics, and the topics whose records differ from the mean of all topics.
-func (w *workload) compareTopics(r *report) {
-	t := w.tally
-	var compacted float64
-	for i, topic := range w.topics {
-		own := t.ofTopic(topic)
-		if own.removed() > 0.005 {
-			r.notef("topic %s is compacted, and %s of the period's records are gone: they count in the rate, but "+
-				"the sizes, keys and batches are those of the remaining records; a shorter --last avoids this",
-				topic.name, percent(own.removed()))
-		} else if topic.compacted {
-			r.notef("topic %s is compacted, but the period's records are still complete", topic.name)
-		}
-		if topic.compacted || own.removed() > 0.005 {
-			compacted += w.topicShare(i)
-		}
-		if own.records == 0 || max(w.topicShare(i), own.wire/t.wire) < 0.05 {
-			continue
-		}
-		if differ(t.values/t.records, own.values/own.records) || differ(t.wire/t.records, own.wire/own.records) {
-			r.notef("topic %s has values of %.0f bytes and stores %.0f bytes per record, but the workload gives every "+
-				"topic the mean of %.0f and %.0f: learn the topic alone to reproduce it", topic.name,
-				own.values/own.records, own.wire/own.records, t.values/t.records, t.wire/t.records)
-		}
-	}
-	w.compacted = compacted >= 0.5 && w.Keys != "none"
 }
 
 // differ reports whether a value misses its target by more than 10 %.

@@ -38,6 +38,9 @@ func (p *period) length() time.Duration { return time.Duration(p.to-p.from) * ti
 
 func (p *period) seconds() int64 { return (p.to - p.from + 500) / 1000 }
 
+// slack returns the ms by which a timestamp may be off without changing the rate curve much.
+func (p *period) slack() int64 { return max((p.to-p.from)/int64(p.steps), 1000) }
+
 // start returns the time at which a step begins.
 func (p *period) start(step int) int64 { return p.from + (p.to+1-p.from)*int64(step)/int64(p.steps) }
 

@@ -23,6 +23,9 @@ type pace struct {
 	curve    []float64 // nil if unknown
 	from     time.Time
 	duration time.Duration
+	// resolution is the time within which changes of the rate are unknown.
+	resolution time.Duration
+	burstPeak  float64 // the rate of the highest burst; 0 if there is none
 }
 
 // findPace returns the pace at which the given number of records was written. If the timestamps are not the times of
@@ -60,16 +63,23 @@ func (s *source) findPace(ctx context.Context, t *tally, records float64, watch 
 	}
 	t.noteTimestamps(&per, disorder, s.report)
 	counts, listed := s.countSteps(&per)
+	exact := false
 	if len(t.times) > 0 && !t.brokerTimed() && (t.misplaced > 0.01*t.records || listed < 0.9 || per != *t.period) {
 		counts = t.countSteps(&per)
 	} else if listed < 0.5 || per != *t.period {
 		counts = nil
+	} else {
+		exact = true
 	}
 	p := pace{rate: records / per.length().Seconds(), from: time.UnixMilli(per.from), duration: per.length()}
 	if total := sum(counts); len(counts) > 1 && total > 0 {
 		for _, n := range counts {
 			p.curve = append(p.curve, p.rate*n/total*float64(len(counts)))
 		}
+	}
+	p.resolution = max(p.duration/time.Duration(max(len(counts), 1)), time.Second).Round(time.Second)
+	if exact {
+		s.addBursts(&p, t)
 	}
 	return p
 }
@@ -152,5 +162,5 @@ func sum(list []float64) (total float64) {
 	return total
 }
 
-// peak returns the highest rate of any step.
-func (p *pace) peak() float64 { return slices.Max(append([]float64{p.rate}, p.curve...)) }
+// peak returns the source's highest rate.
+func (p *pace) peak() float64 { return slices.Max(append([]float64{p.rate, p.burstPeak}, p.curve...)) }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"sort"
@@ -28,6 +29,8 @@ const (
 	pilotProbes     = 12
 	fetchMin        = 1 << 10
 	fetchMax        = 4 << 20
+	topicSampleMin  = 256 // a topic with fewer sampled offsets gets glanceProbes probes of its own
+	glanceProbes    = 8
 )
 
 // sampler reads a sample of the period.
@@ -61,21 +64,39 @@ type probe struct {
 	err        error
 }
 
+// newSampler returns a sampler for those of the given partitions that have offsets in the period.
+func (s *source) newSampler(partitions []*partition) *sampler {
+	m := &sampler{source: s, starts: []int64{0}, rng: rand.New(rand.NewPCG(1, 2))}
+	for _, p := range partitions {
+		if p.offsets() > 0 {
+			m.starts = append(m.starts, m.total()+p.offsets())
+			m.active = append(m.active, p)
+		}
+	}
+	return m
+}
+
 // sample reads the sample. It leaves enough of the budget to list the end offsets again.
 func (s *source) sample(ctx context.Context, per *period, progress func(done float64)) *tally {
-	m := &sampler{source: s, active: s.partitions(func(p *partition) bool { return p.offsets() > 0 }),
-		starts: []int64{0}, rng: rand.New(rand.NewPCG(1, 2)), progress: progress}
-	for i, p := range m.active {
-		m.starts = append(m.starts, m.starts[i]+p.offsets())
-	}
+	m := s.newSampler(s.partitions(func(*partition) bool { return true }))
+	m.progress = progress
 	defer s.meter.restrict(s.meter.left() - min(s.meter.left()/8, int64(len(m.active)+100)*2*lookupBytes))()
 	pilot, t := newTally(per), newTally(per)
+	surveyBytes := s.meter.left()
+	if len(s.topics) > 1 { // the rest is for the topics that the survey misses
+		surveyBytes -= surveyBytes / 8 * int64(min(1+len(s.topics)/50, 4))
+	}
+	lift := s.meter.restrict(surveyBytes)
 	err := m.pilot(ctx, pilot)
 	if err == nil {
 		err = m.survey(ctx, t)
 	}
+	lift()
 	if t.probes < pilot.probes && t.seen < pilot.seen {
 		t = pilot
+	}
+	if len(s.topics) > 1 && t.seen > 0 {
+		s.sampleRareTopics(ctx, t)
 	}
 	s.reportUnreadable()
 	switch {
@@ -95,6 +116,48 @@ func (s *source) sample(ctx context.Context, per *period, progress func(done flo
 }
 
 func (m *sampler) total() int64 { return m.starts[len(m.active)] }
+
+// sampleRareTopics gives a sample of its own to each topic of which the survey has seen too little. Such a sample
+// replaces only the statistics of its topic. The topics with the fewest sampled records go first.
+func (s *source) sampleRareTopics(ctx context.Context, t *tally) {
+	rare := slices.DeleteFunc(slices.Clone(s.topics), func(of *topic) bool {
+		return t.ofTopic(of).sampled >= min(s.newSampler(of.partitions).total(), topicSampleMin)
+	})
+	slices.SortStableFunc(rare, func(a, b *topic) int { return cmp.Compare(t.ofTopic(a).seen, t.ofTopic(b).seen) })
+	for i, of := range rare {
+		own := newTally(t.period)
+		err := s.newSampler(of.partitions).glance(ctx, own, s.meter.left()/int64(len(rare)-i))
+		if own.seen > t.ofTopic(of).seen {
+			t.topics[of] = own.ofTopic(of)
+			maps.Copy(t.partitions, own.partitions)
+		}
+		if err != nil {
+			return
+		}
+	}
+}
+
+// glance reads a few short probes. It stops early once it has received about the given number of bytes.
+func (m *sampler) glance(ctx context.Context, t *tally, bytes int64) error {
+	limit, strata := m.meter.received()+bytes, min(glanceProbes, m.total())
+	for i := range strata {
+		offsetBytes, batchBytes, _ := m.costs()
+		if t.seen > 0 && m.meter.received()+int64(batchBytes) > limit {
+			break
+		}
+		from, to := i*m.total()/strata, (i+1)*m.total()/strata
+		affordable := int64(float64(limit-m.meter.received()) / float64(strata-i) / offsetBytes)
+		p := &probe{length: min(to-from, topicSampleMin/glanceProbes, max(affordable, 1))}
+		if i == 0 && m.total() > topicSampleMin { // the size of the records is unknown
+			p.length = min(p.length, 8)
+		}
+		p.at, p.weight = from+m.rng.Int64N(to-from-p.length+1), float64(to-from)/float64(p.length)
+		if err := m.run(ctx, t, []*probe{p}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
 
 // pilot reads a few probes of growing length, to learn the sizes of records and batches.
 func (m *sampler) pilot(ctx context.Context, t *tally) error {

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -38,8 +37,8 @@ type topic struct {
 	id         [16]byte
 	partitions []*partition
 	replicas   int
-	compacted  bool
-	groups     int
+	configs    map[string]config // nil if they could not be read
+	groups     int               // that read the topic actively
 }
 
 // partition is a partition of the source cluster.
@@ -74,6 +73,7 @@ type source struct {
 	report  *report
 	timeout time.Duration // of one request
 	checks  allowance
+	spans   *spans       // nil if there was no search for bursts
 	waited  atomic.Int64 // the part of patience that is used up
 
 	mu   sync.Mutex
@@ -126,8 +126,12 @@ func (s *source) metadata(ctx context.Context, names []string) (map[string]kmsg.
 
 // describe sets s.topics to the named topics that exist and that the user may describe.
 func (s *source) describe(ctx context.Context, names []string) error {
+	names, err := s.expand(ctx, names)
+	if err != nil {
+		return fmt.Errorf("failed to list the topics: %w", err)
+	}
 	var found map[string]kmsg.MetadataResponseTopic
-	err := s.retry(ctx, func(ctx context.Context) (err error) {
+	err = s.retry(ctx, func(ctx context.Context) (err error) {
 		found, err = s.metadata(ctx, names)
 		return err
 	})
@@ -164,37 +168,6 @@ func (s *source) setLeaders(t *topic, meta kmsg.MetadataResponseTopic) {
 			t.partitions[p.Partition].leader = p.Leader
 		}
 	}
-}
-
-// readPolicies finds the compacted topics. Without the right DescribeConfigs, gaps in the offsets reveal them later.
-func (s *source) readPolicies(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, s.timeout)
-	defer cancel()
-	defer s.meter.restrict(s.meter.left() / 16)()
-	for page := range paging.Split(s.topics, func(t *topic) int { return len(t.wireName) }) {
-		req := kmsg.NewPtrDescribeConfigsRequest()
-		for _, t := range page {
-			req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{
-				ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: t.wireName, ConfigNames: []string{policy}})
-		}
-		resp, err := req.RequestWith(ctx, s.cl)
-		if err != nil {
-			return
-		}
-		compacted := map[string]bool{}
-		for _, r := range resp.Resources {
-			compacted[r.ResourceName] = slices.ContainsFunc(r.Configs, compacts)
-		}
-		for _, t := range page {
-			t.compacted = compacted[t.wireName]
-		}
-	}
-}
-
-const policy = "cleanup.policy"
-
-func compacts(c kmsg.DescribeConfigsResponseResourceConfig) bool {
-	return c.Name == policy && c.Value != nil && strings.Contains(*c.Value, "compact")
 }
 
 // partitions returns the partitions for which keep returns true.

@@ -59,36 +59,52 @@ type keyCount struct {
 	weight float32
 }
 
+// profile holds the statistics of the sampled records of one topic, or of all topics. Its floating-point numbers are
+// weighted.
+type profile struct {
+	sums
+	seen  int64               // the number of records that were read
+	sizes map[int32]float64   // of the values that are not tombstones
+	keys  map[uint64]keyCount // nil for all topics together
+
+	batches, raw    float64
+	codecs          [len(codecNames)]float64 // the uncompressed bytes of each codec
+	keyed, keyBytes float64
+	headerBytes     float64
+	tombstones      float64
+	transactional   float64
+	spans           float64 // the ms from the first to the last sampled record of each batch
+}
+
+// lifetime is the time from the first to the last sampled record of a producer id, in ms.
+type lifetime struct{ from, to int64 }
+
 // tally holds the statistics of a sample. Its floating-point numbers are weighted.
 type tally struct {
-	sums
-	period        *period
-	probes        int
-	seen, covered int64 // the numbers of records and of offsets that were read
+	profile
+	period  *period
+	probes  int
+	covered int64 // the number of offsets that were read
 
 	partitions map[*partition]*sums
-	sizes      map[int32]float64 // of the values that are not tombstones
-	keys       map[*topic]map[uint64]keyCount
+	topics     map[*topic]*profile
 
-	batches, raw          float64
-	codecs                [len(codecNames)]float64 // the uncompressed bytes of each codec
-	keyed, keyBytes       float64
-	headerBytes           float64
-	tombstones            float64
-	transactional, aborts float64
-	producers             []weighted // the number of producer ids in each piece
-	commitGaps            []weighted // the ms between two markers of a producer
+	aborts     float64
+	producers  []weighted         // the number of producer ids in each piece
+	lifetimes  map[int64]lifetime // by producer id
+	anonymous  float64            // the records without a producer id
+	commitGaps []weighted         // the ms between two markers of a producer
 
 	times     []weighted // the timestamps that lie in the time that the user asked for
 	old       float64    // the records whose timestamps lie before that time
 	misplaced float64    // the records of times that are far from the step that their offsets imply
-	// stamps holds the sampled records of each partition. Their timestamps are coarse, so that jitter is no disorder.
+	// stamps holds the sampled records of each partition.
 	stamps map[*partition][]position
 }
 
 func newTally(per *period) *tally {
-	return &tally{period: per, partitions: map[*partition]*sums{}, sizes: map[int32]float64{},
-		keys: map[*topic]map[uint64]keyCount{}, stamps: map[*partition][]position{}}
+	return &tally{period: per, partitions: map[*partition]*sums{}, profile: profile{sizes: map[int32]float64{}},
+		topics: map[*topic]*profile{}, lifetimes: map[int64]lifetime{}, stamps: map[*partition][]position{}}
 }
 
 func (t *tally) add(p *probe) {
@@ -119,43 +135,81 @@ func (t *tally) add(p *probe) {
 		}
 		t.partitions[piece.partition].add(own)
 		t.sums.add(own)
+		t.ofTopic(piece.partition.topic).sums.add(own)
 		t.covered += piece.offsets
 	}
 }
 
 // addBatch adds the sampled records of a batch. Each record gets its share of the batch's size.
 func (t *tally) addBatch(p *partition, b *batch, weight float64, own *sums) {
-	if t.keys[p.topic] == nil {
-		t.keys[p.topic] = map[uint64]keyCount{}
-	}
-	keys, shrink := t.keys[p.topic], float64(b.wire-batchHeaderBytes)/float64(b.raw)
+	t.addRecords(b, weight)
+	t.ofTopic(p.topic).addRecords(b, weight)
+	shrink := float64(b.wire-batchHeaderBytes) / float64(b.raw)
 	for _, r := range b.records {
-		raw, part := weight*float64(r.raw), weight/float64(b.count)
-		own.records, own.wire = own.records+weight, own.wire+part*batchHeaderBytes+raw*shrink
+		own.records += weight
+		own.wire += weight * (batchHeaderBytes/float64(b.count) + float64(r.raw)*shrink)
 		own.values += weight * float64(max(r.value, 0))
-		t.seen, t.batches, t.raw = t.seen+1, t.batches+part, t.raw+raw
-		t.codecs[b.codec] += raw
-		t.headerBytes += weight * float64(r.headers)
-		if b.transactional {
-			t.transactional += weight
-		}
-		if r.key >= 0 {
-			t.keyed, t.keyBytes = t.keyed+weight, t.keyBytes+weight*float64(r.key)
-			keys[r.keyHash] = keyCount{keys[r.keyHash].seen + 1, keys[r.keyHash].weight + float32(weight)}
-		}
-		if r.key >= 0 && r.value < 0 {
-			t.tombstones += weight
-		} else {
-			t.sizes[min(max(r.value, 0), valueBytesMax)] += weight
-		}
 		t.addTime(p, r, weight)
 	}
+	if b.producer < 0 {
+		t.anonymous += weight * float64(len(b.records))
+		return
+	}
+	first, last := b.records[0].millis, b.records[len(b.records)-1].millis
+	if known, ok := t.lifetimes[b.producer]; ok {
+		first, last = min(first, known.from), max(last, known.to)
+	}
+	t.lifetimes[b.producer] = lifetime{first, max(first, last)}
+}
+
+// addRecords adds the sampled records of a batch to everything but the sums.
+func (p *profile) addRecords(b *batch, weight float64) {
+	part := weight * float64(len(b.records)) / float64(b.count)
+	p.seen += int64(len(b.records))
+	p.batches += part
+	p.spans += part * float64(max(b.records[len(b.records)-1].millis-b.records[0].millis, 0))
+	for _, r := range b.records {
+		p.raw += weight * float64(r.raw)
+		p.codecs[b.codec] += weight * float64(r.raw)
+		p.headerBytes += weight * float64(r.headers)
+		if b.transactional {
+			p.transactional += weight
+		}
+		if r.key >= 0 {
+			p.keyed, p.keyBytes = p.keyed+weight, p.keyBytes+weight*float64(r.key)
+		}
+		if r.key >= 0 && p.keys != nil {
+			known := p.keys[r.keyHash]
+			p.keys[r.keyHash] = keyCount{known.seen + 1, known.weight + float32(weight)}
+		}
+		if r.key >= 0 && r.value < 0 {
+			p.tombstones += weight
+		} else {
+			p.sizes[min(max(r.value, 0), valueBytesMax)] += weight
+		}
+	}
+}
+
+// producersAtOnce returns the highest number of producer ids that were in use at the same time. A producer that
+// restarts gets a new id, so the number of all ids would be too high.
+func (t *tally) producersAtOnce() (most int) {
+	var starts, ends []int64
+	for _, life := range t.lifetimes {
+		starts, ends = append(starts, life.from), append(ends, life.to)
+	}
+	slices.Sort(starts)
+	slices.Sort(ends)
+	for i, start := range starts {
+		ended, _ := slices.BinarySearch(ends, start)
+		most = max(most, i+1-ended)
+	}
+	return max(most, int(quantile(t.producers, 0.5)))
 }
 
 func (t *tally) addTime(p *partition, r record, weight float64) {
 	per := t.period
-	slack := max((per.to-per.from)/int64(per.steps), 1000)
-	t.stamps[p] = append(t.stamps[p], position{r.offset, r.millis / slack})
+	slack := per.slack()
+	t.stamps[p] = append(t.stamps[p], position{r.offset, r.millis})
 	if r.millis < per.earliest {
 		t.old += weight
 	}
@@ -173,29 +227,31 @@ func (t *tally) addTime(p *partition, r record, weight float64) {
 func (t *tally) disorder() float64 {
 	var all, ordered int
 	for _, stamps := range t.stamps {
-		all, ordered = all+len(stamps), ordered+len(inOrder(stamps))
+		coarse := slices.Clone(stamps) // jitter is no disorder
+		for i := range coarse {
+			coarse[i].millis /= t.period.slack()
+		}
+		all, ordered = all+len(coarse), ordered+len(inOrder(coarse))
 	}
 	return ratio(float64(all-ordered), float64(all))
 }
 
-// ofTopic returns the sums of a topic.
-func (t *tally) ofTopic(of *topic) (total sums) {
-	for _, p := range of.partitions {
-		if own := t.partitions[p]; own != nil {
-			total.add(own)
-		}
+// ofTopic returns the profile of a topic, which is empty if none of its records was read.
+func (t *tally) ofTopic(of *topic) *profile {
+	if t.topics[of] == nil {
+		t.topics[of] = &profile{sizes: map[int32]float64{}, keys: map[uint64]keyCount{}}
 	}
-	return total
+	return t.topics[of]
 }
 
 // written returns the number of records that were written to each partition of a topic in the period. An offset whose
 // record compaction has removed counts, and a transaction marker does not.
 func (t *tally) written(of *topic) []float64 {
-	whole, counts := t.ofTopic(of), make([]float64, len(of.partitions))
+	whole, counts := &t.ofTopic(of).sums, make([]float64, len(of.partitions))
 	for i, p := range of.partitions {
 		own := t.partitions[p]
 		if own == nil || own.sampled < min(p.offsets(), 200) {
-			own = &whole
+			own = whole
 		}
 		counts[i] = float64(p.offsets()) * (1 - ratio(own.markers, own.offsets))
 	}

@@ -1,0 +1,124 @@
+package learn
+
+import (
+	"math"
+	"slices"
+
+	"dyno/loadgen/internal/shape"
+)
+
+// topicModel is what was learnt about one topic.
+type topicModel struct {
+	Records
+	source  *topic
+	share   float64 // of the records of all topics
+	configs map[string]string
+	codec   int // of the stored batches
+	run     int // see shape.Topic
+
+	// The calibration predicts these properties from the given number of generated records.
+	generated               int
+	batchRecords, wireBytes float64
+}
+
+// fitRecords chooses the records of each topic, and the mix that a topic without a sample gets.
+func (w *workload) fitRecords(r *report) {
+	t := w.tally
+	mixKeys, keyedShare := "none", 0.0 // the mix has the keys of the busiest topic that has keys
+	for i, topic := range w.topics {
+		m, sample := &topicModel{source: topic, share: w.topicShare(i)}, t.ofTopic(topic)
+		w.models = append(w.models, m)
+		if sample.seen == 0 {
+			continue
+		}
+		m.Records = fitRecords(sample, func() string { return summarizeKeys(sample.keys).fitKeys() })
+		if m.Keys != "none" && m.share > keyedShare {
+			mixKeys, keyedShare = m.Keys, m.share
+		}
+		if keyed := sample.keyed / sample.records; keyed > 0.1 && keyed < 0.9 {
+			r.differf("%s of the records have a key in topic %s, but a workload's topic has keys in all records or in "+
+				"none", percent(keyed), topic.name)
+		}
+	}
+	w.Records = fitRecords(&t.profile, func() string { return mixKeys })
+	for _, m := range w.models {
+		if m.sample == nil {
+			m.Records = w.Records
+			r.differf("topic %s gets the mix of the other topics' records, because none of its records was read",
+				m.source.name)
+		}
+	}
+}
+
+// fitRuns chooses how many records a producer sends to a topic in a row. Runs let each topic keep the size of its
+// batches although all topics share one linger.
+func (w *workload) fitRuns() {
+	const runsMin = 20 // of each producer in each topic; fewer runs would distort the topics' shares
+	for _, m := range w.models {
+		run := m.sample.records / m.sample.batches
+		if m.Keys != "none" {
+			run = 1 + (run-1)*float64(len(m.source.partitions))
+		}
+		m.run = max(int(math.Round(min(run, m.share*w.records/float64(runsMin*w.Producers)))), 1)
+	}
+}
+
+// model returns the settings for the generator, with the topics' current compressibilities.
+func (w *workload) model() Model {
+	model := w.Model
+	if len(w.models) == 1 {
+		model.Compressibility = w.models[0].Compressibility
+		return model
+	}
+	model.Shapes = &shape.Topics{ByNumber: map[int]shape.Topic{}}
+	for i, m := range w.models {
+		model.Shapes.ByNumber[i] = shape.Topic{Partitions: len(m.source.partitions), Sizes: m.Sizes, Keys: m.Keys,
+			Compressibility: &m.Compressibility, HeaderBytes: &m.HeaderBytes, Tombstones: &m.Tombstones, Run: m.run}
+	}
+	return model
+}
+
+// compareTopics reports the topics that differ in a property that all topics of a workload share.
+func (w *workload) compareTopics(r *report) {
+	all := make([]float64, w.tally.period.steps)
+	for _, t := range w.topics {
+		t.addSteps(all)
+	}
+	for _, t := range w.topics {
+		if t.replicas != w.replicas() {
+			r.differf("topic %s has the replication factor %d, but --rf applies to all topics", t.name, t.replicas)
+		}
+		own := make([]float64, len(all))
+		t.addSteps(own)
+		if moved := movedShare(own, all); w.Curve != nil && moved > 0.1+math.Sqrt(float64(len(own))/sum(own)) {
+			r.differf("all topics of the workload follow one rate curve, which moves %s of the records of topic %s to "+
+				"other times", percent(moved), t.name)
+		}
+	}
+}
+
+// replicas returns the highest replication factor.
+func (w *workload) replicas() int {
+	return slices.MaxFunc(w.topics, func(a, b *topic) int { return a.replicas - b.replicas }).replicas
+}
+
+// addSteps adds the topic's offsets in each step to the counts.
+func (t *topic) addSteps(counts []float64) {
+	for _, p := range t.partitions {
+		if p.unlisted || len(p.bounds) != len(counts)+1 {
+			continue
+		}
+		for step := range counts {
+			counts[step] += float64(p.bounds[step+1] - p.bounds[step])
+		}
+	}
+}
+
+// movedShare returns the share of one distribution that must move to other steps to match another distribution.
+func movedShare(a, b []float64) (share float64) {
+	totalA, totalB := sum(a), sum(b)
+	for i := range a {
+		share += max(ratio(a[i], totalA)-ratio(b[i], totalB), 0)
+	}
+	return share
+}
