@@ -95,13 +95,18 @@ func shellWord(text string) string {
 	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
 }
 
+func isBadPattern(text string) bool {
+	_, err := path.Match(text, "")
+	return err != nil
+}
+
 func checkLearning(o *learn.Options) error {
 	names := slices.Sorted(slices.Values(o.Topics))
 	switch {
 	case names[0] == "" || len(slices.Compact(names)) < len(o.Topics):
 		return usage("topics %q: give --topic with different names, separated by commas", strings.Join(o.Topics, ","))
-	case slices.ContainsFunc(names, func(name string) bool { _, err := path.Match(name, ""); return err != nil }):
-		return usage("topics %q: a pattern is invalid: want wildcards such as *, ? or [a-c]", strings.Join(o.Topics, ","))
+	case slices.ContainsFunc(names, isBadPattern):
+		return usage("topics %q: a pattern is invalid: want *, ? or [a-c]", strings.Join(o.Topics, ","))
 	case o.Last < time.Second:
 		return usage("last %v: want at least 1s", o.Last)
 	case o.MaxBytes+connectBytes < learnBytesMin:

@@ -153,6 +153,61 @@ func TestLearnShortBursts(t *testing.T) {
 	})
 }
 
+func TestLearnCountsTheKeysOfACleanedTopic(t *testing.T) {
+	inLearnLab(t, func(l *learnLab) {
+		l.create(1, "cleanup.policy=compact", "c")
+		rng := rand.New(rand.NewPCG(1, 1))
+		l.fill(l.client(), 4000, func(i int, r *kgo.Record) {
+			r.Topic, r.Partition, r.Key = "c", 0, fmt.Append(nil, rng.IntN(1000))
+			if i == 0 { // the log keeps its start
+				r.Key = []byte("first")
+			}
+		})
+		l.cluster.Compact()
+		// The last batch has 200 records, and is not cleaned.
+		l.near("the keys", float64(l.learnt("c", loadgen.LearnOptions{}).Workload.Keys.Count), 1200, 0.1)
+	})
+}
+
+// Compaction removes the first records, which must not pass for records before an idle hour.
+func TestLearnSeesNoIdlenessInACleanedStart(t *testing.T) {
+	inLearnLab(t, func(l *learnLab) {
+		l.create(1, "cleanup.policy=compact", "c")
+		l.fill(l.client(), 4000, func(i int, r *kgo.Record) {
+			if i%4 == 0 {
+				r.Topic, r.Key = "c", fmt.Append(nil, i%2000)
+			}
+		})
+		l.cluster.Compact()
+		// Unlike Kafka, the fake cluster advances the start of a compacted log.
+		l.cluster.ControlKey(int16(kmsg.ListOffsets), func(r kmsg.Request) (kmsg.Response, error, bool) {
+			resp := r.ResponseKind().(*kmsg.ListOffsetsResponse)
+			for _, topic := range r.(*kmsg.ListOffsetsRequest).Topics {
+				starts := kmsg.ListOffsetsResponseTopic{Topic: topic.Topic}
+				for _, p := range topic.Partitions {
+					starts.Partitions = append(starts.Partitions,
+						kmsg.ListOffsetsResponseTopicPartition{Partition: p.Partition})
+				}
+				resp.Topics = append(resp.Topics, starts)
+			}
+			l.cluster.KeepControl()
+			return resp, nil, r.(*kmsg.ListOffsetsRequest).Topics[0].Partitions[0].Timestamp == -2
+		})
+		l.near("the duration", l.learnt("t,c", loadgen.LearnOptions{}).Duration.Seconds(), 4, 0.01)
+	})
+}
+
+func TestLearnListsATopicWithItsOwnRateCurve(t *testing.T) {
+	inLearnLab(t, func(l *learnLab) {
+		cl := l.client()
+		l.fill(cl, 10_000, nil)
+		l.fill(cl, 2000, func(i int, r *kgo.Record) {
+			r.Topic, r.Partition, r.Timestamp = "u", int32(i%2), l.start.Add(time.Duration(i/4)*time.Millisecond)
+		})
+		l.learnt("t,u", loadgen.LearnOptions{}, "one rate curve, which moves 75 % of the records of topic u")
+	})
+}
+
 // Each producer restarts once, and then has a new id.
 func TestLearnCountsTheProducersThatRunAtOnce(t *testing.T) {
 	inLearnLab(t, func(l *learnLab) {

@@ -21,7 +21,7 @@ import (
 // share, and carries that header in a record header.
 
 // copiedBytesMax is the size of the largest value that is copied, and so the size of each slot.
-const copiedBytesMax = 1024
+const copiedBytesMax = shape.CopiedBytesMax
 
 // ofTopic returns the workload of one topic, with its defaults.
 func (w *Workload) ofTopic(topic int) Workload {

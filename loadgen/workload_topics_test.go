@@ -69,7 +69,8 @@ func TestTopicShapes(t *testing.T) {
 			"own-2 300 16 0": 400, "own-2 0 16 0": 100} {
 			l.near(kind, got[kind], want, 0.15)
 		}
-		if len(got) != 5 || len(l.cluster.PartitionInfos("own-0")) != 3 || len(l.cluster.PartitionInfos("own-1")) != 2 ||
+		if len(got) != 5 || len(l.cluster.PartitionInfos("own-0")) != 3 ||
+			len(l.cluster.PartitionInfos("own-1")) != 2 ||
 			*l.cluster.TopicInfo("own-2").Configs["cleanup.policy"] != "compact" {
 			l.Errorf("the records are %v, or the topics were not created as the shapes say", got)
 		}

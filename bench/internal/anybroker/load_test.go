@@ -16,7 +16,8 @@ func TestAgentsCompareACompactedWorkload(t *testing.T) {
 		var notes strings.Builder
 		err := l.Prepare(time.Second, time.Second, &notes)
 		noted := strings.Contains(notes.String(), "not compacted")
-		if err != nil || !l.Config.Verify || l.Config.TopicConfigs["cleanup.policy"] != policy || noted != (agents > 0) {
+		got := l.Config.TopicConfigs["cleanup.policy"]
+		if err != nil || !l.Config.Verify || got != policy || noted != (agents > 0) {
 			t.Errorf("%d agents: error %v, configs %v, notes %q", agents, err, l.Config.TopicConfigs, notes.String())
 		}
 	}

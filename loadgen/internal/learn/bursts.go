@@ -18,6 +18,8 @@ const (
 	burstRecordsMin = 20
 	// substepsMax limits the parts of one step in the rate curve.
 	substepsMax = 60
+	// cellsMax limits the cells of one step. They are longer than a second if the period exceeds a week.
+	cellsMax = 10_080
 )
 
 // span is a range of cells within one step.
@@ -55,6 +57,7 @@ func (s *source) findSpans(ctx context.Context, per *period) {
 	if all.cells < 2 || slices.ContainsFunc(all.partitions, func(p *partition) bool { return p.unlisted }) {
 		return
 	}
+	all.cells = min(all.cells, cellsMax)
 	all.cells -= all.cells % min(all.cells, substepsMax)
 	bounds := make([][]int64, per.steps+1)
 	for step := range bounds {
@@ -114,72 +117,90 @@ func (s *source) split(ctx context.Context, per *period, all *spans, at int) err
 	return nil
 }
 
-// confirmed reports whether the sampled timestamps agree with the spans. One timestamp that is too late would make all
-// records behind it look like a burst.
-func (all *spans) confirmed(t *tally) bool {
+// confirmed reports whether the sampled timestamps of the partition with the given position agree with the spans. One
+// timestamp that is too late would make all records behind it look like a burst.
+func (all *spans) confirmed(i int, t *tally) bool {
 	const jitter = 1000 // ms
-	var wrong int64
-	for i, p := range all.partitions {
-		for _, r := range t.stamps[p] {
-			s := all.list[sort.Search(len(all.list)-1, func(n int) bool { return all.list[n].end[i] > r.offset })]
-			if r.millis < all.cellStart(t.period, s.from)-jitter || r.millis > all.cellStart(t.period, s.to)+jitter {
-				wrong++
-			}
+	stamps, wrong := t.stamps[all.partitions[i]], 0
+	for _, r := range stamps {
+		s := all.list[sort.Search(len(all.list)-1, func(n int) bool { return all.list[n].end[i] > r.offset })]
+		if r.millis < all.cellStart(t.period, s.from)-jitter || r.millis > all.cellStart(t.period, s.to)+jitter {
+			wrong++
 		}
 	}
-	return wrong <= t.seen/1000
+	return wrong <= len(stamps)/1000
+}
+
+// level spreads the offsets of the partition with the given position evenly over each step.
+func (all *spans) level(i int) {
+	bounds := all.partitions[i].bounds
+	for n := range all.list {
+		s := &all.list[n]
+		step := s.from / all.cells
+		even := float64(bounds[step+1]-bounds[step]) * float64(s.to-s.from) / float64(all.cells)
+		s.count = max(s.count+even-float64(s.end[i]-s.begin[i]), 0)
+	}
+}
+
+// cellRates returns the offsets in each cell, or nil if there is no burst. A step without a burst gets its mean.
+func (all *spans) cellRates(steps int) (rates []float64) {
+	means := make([]float64, steps)
+	for _, s := range all.list {
+		means[s.from/all.cells] += s.count / float64(all.cells)
+	}
+	bursty := map[int]bool{}
+	for _, s := range all.list {
+		even := means[s.from/all.cells] * float64(s.to-s.from)
+		if s.count > 1.5*even+6*math.Sqrt(even)+burstRecordsMin { // chance explains a smaller excess
+			bursty[s.from/all.cells] = true
+		}
+	}
+	if len(bursty) == 0 {
+		return nil
+	}
+	for _, s := range all.list {
+		rate := means[s.from/all.cells]
+		if bursty[s.from/all.cells] {
+			rate = s.count / float64(s.to-s.from)
+		}
+		rates = append(rates, slices.Repeat([]float64{rate}, s.to-s.from)...)
+	}
+	return rates
 }
 
 // addBursts refines the steps that have a burst. The curve must come from the bounds of the steps.
 func (s *source) addBursts(p *pace, t *tally) {
 	all := s.spans
-	switch {
-	case all == nil:
+	if all == nil {
 		return
-	case !t.brokerTimed() && !all.confirmed(t):
-		s.report.notef("not measured: short bursts, because the timestamps are out of order")
-		return
-	case all.stopped != nil:
+	} else if all.stopped != nil {
 		s.report.notef("not measured: some short bursts, because the search has ended early: %v", all.stopped)
 	}
-	steps, cell := make([]float64, t.period.steps), p.duration/time.Duration(t.period.steps*all.cells)
-	for _, one := range all.list {
-		steps[one.from/all.cells] += one.count
-	}
-	p.resolution = cell.Round(time.Second)
+	cells := 1
 	if i := all.fullest(); i >= 0 {
-		p.resolution = (cell * time.Duration(all.list[i].to-all.list[i].from)).Round(time.Second)
+		cells = all.list[i].to - all.list[i].from
 	}
-	bursty := map[int]bool{}
-	for _, one := range all.list {
-		step := one.from / all.cells
-		even := steps[step] * float64(one.to-one.from) / float64(all.cells)
-		if one.count > 1.5*even+6*math.Sqrt(even)+burstRecordsMin { // chance explains a smaller excess
-			bursty[step] = true
+	p.resolution = (p.duration / time.Duration(t.period.steps*all.cells) * time.Duration(cells)).Round(time.Second)
+	for i, partition := range all.partitions {
+		if !t.brokerTimed() && !all.confirmed(i, t) {
+			all.level(i)
+			s.report.notef("not measured: short bursts in topic %s, because its timestamps are out of order",
+				partition.topic.name)
 		}
 	}
-	if len(bursty) == 0 {
+	rates := all.cellRates(t.period.steps)
+	if rates == nil {
 		return
 	}
-	substeps := min(all.cells, substepsMax)
-	toRate := p.rate / sum(steps) * float64(len(steps)*all.cells) // of the offsets in one cell
-	p.curve = make([]float64, len(steps)*substeps)
-	var peak float64
-	for _, one := range all.list {
-		rate := toRate * steps[one.from/all.cells] / float64(all.cells)
-		if bursty[one.from/all.cells] {
-			rate = toRate * one.count / float64(one.to-one.from)
-		}
-		peak = max(peak, rate)
-		for c := one.from; c < one.to; c++ {
-			p.curve[c*substeps/all.cells] += rate * float64(substeps) / float64(all.cells)
-		}
+	perSecond := p.rate / sum(rates) * float64(len(rates))
+	p.curve, p.burstPeak = nil, perSecond*slices.Max(rates)
+	for step := range slices.Chunk(rates, max(all.cells/substepsMax, 1)) {
+		p.curve = append(p.curve, perSecond*sum(step)/float64(len(step)))
 	}
-	p.burstPeak = peak
 	length := (p.duration / time.Duration(len(p.curve))).Round(time.Second)
 	s.report.notef("the source has short bursts, so the rate curve has steps of %v", length)
-	if played := slices.Max(p.curve); differ(played, peak) {
-		s.report.differf("the source's bursts reach %s records/s, but the workload spreads each burst over a step, and "+
-			"reaches %s: a shorter --last avoids this", number(peak, 4), number(played, 4))
+	if played := slices.Max(p.curve); differ(played, p.burstPeak) {
+		s.report.differf("the source's bursts reach %s records/s, but the workload spreads each burst over a step, "+
+			"and reaches %s: a shorter --last avoids this", number(p.burstPeak, 4), number(played, 4))
 	}
 }

@@ -302,7 +302,8 @@ func (c *calibration) compress(traces []topicTrace) {
 		next++
 		topic := c.batches[batch].topic
 		t := &traces[topic]
-		chosen := batch == t.firstBatch || shape.Spaced(uint64(batch)) < part*min(trialBytes/t.raw, trialBatches/t.batches)
+		share := part * min(trialBytes/t.raw, trialBatches/t.batches)
+		chosen := batch == t.firstBatch || shape.Spaced(uint64(batch)) < share
 		if !chosen || c.models[topic].codec == 0 || float64(len(payloads[batch])) > 4*part*trialBytes {
 			return
 		}
@@ -392,6 +393,7 @@ func (m *topicModel) notePredictions(where string, r *report) {
 		r.differf("the workload stores %.0f bytes per record instead of %.0f%s: %s", m.wireBytes, source, where, cause)
 	}
 	if batchesDiffer {
-		r.differf("the workload has %.1f records per batch instead of %.1f%s", m.batchRecords, s.records/s.batches, where)
+		r.differf("the workload has %.1f records per batch instead of %.1f%s", m.batchRecords,
+			s.records/s.batches, where)
 	}
 }

@@ -23,6 +23,9 @@ const (
 	sizeConfig   = "max.message.bytes"
 )
 
+// removedMin is the share of missing records above which a topic counts as compacted.
+const removedMin = 0.005
+
 // config is the value of a topic config.
 type config struct {
 	value string
@@ -79,6 +82,8 @@ func (s *source) readConfigPage(ctx context.Context, page []*topic) (map[string]
 	return causes, nil
 }
 
+func (t *topic) compacts() bool { return strings.Contains(t.configs[policyConfig].value, "compact") }
+
 // ownCodec returns the codec with which the brokers store the topic's batches, unless they keep the producer's codec.
 func (t *topic) ownCodec() (codec int, ok bool) {
 	name := t.configs[codecConfig].value
@@ -115,13 +120,13 @@ func (w *workload) fitConfigs(r *report) {
 
 // fitPolicy chooses the topic's cleanup policy.
 func (m *topicModel) fitPolicy(r *report) {
-	name, policy := m.source.name, m.source.configs[policyConfig].value
+	name := m.source.name
 	switch removed := m.sample.removed(); {
-	case removed > 0.005:
+	case removed > removedMin:
 		r.differf("topic %s is compacted, and %s of the period's records are gone: they count in the rate, but "+
 			"the sizes, keys and batches are those of the remaining records; a shorter --last avoids this",
 			name, percent(removed))
-	case strings.Contains(policy, "compact"):
+	case m.source.compacts():
 		r.notef("topic %s is compacted, but the period's records are still complete", name)
 	default:
 		return
@@ -129,7 +134,7 @@ func (m *topicModel) fitPolicy(r *report) {
 	switch {
 	case m.Keys == "none":
 		r.differf("the workload does not compact topic %s, because no keys are known for it", name)
-	case strings.Contains(policy, "compact") && strings.Contains(policy, "delete"):
+	case m.source.compacts() && strings.Contains(m.source.configs[policyConfig].value, "delete"):
 		m.configs[policyConfig] = "compact,delete"
 	default:
 		m.configs[policyConfig] = "compact"

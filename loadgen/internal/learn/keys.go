@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"sort"
 )
 
 const keyCountMax = 1 << 24 // the most keys that the generator draws from
@@ -58,10 +59,11 @@ type keySample struct {
 	records  float64
 	distinct []float64 // in the whole sample, in a half of it, in a quarter and so on
 	shares   []float64 // of the keys, in descending order
+	countMax int       // the most keys that the topic can have
 }
 
 func summarizeKeys(counts map[uint64]keyCount) *keySample {
-	s, keysBySeen := &keySample{}, map[int32]float64{}
+	s, keysBySeen := &keySample{countMax: keyCountMax}, map[int32]float64{}
 	for _, c := range counts {
 		s.records, s.shares = s.records+float64(c.seen), append(s.shares, float64(c.weight))
 		keysBySeen[c.seen]++
@@ -82,9 +84,18 @@ func summarizeKeys(counts map[uint64]keyCount) *keySample {
 	return s
 }
 
+// limitByCompaction limits the number of keys to the number at which compaction can remove the given share of the
+// written records. The remaining records have different keys, so the sample alone would suggest endlessly many keys.
+func (s *keySample) limitByCompaction(written, removed float64) {
+	s.countMax = 1 + sort.Search(keyCountMax-1, func(i int) bool {
+		classes, _ := uniformKeys(i + 1)
+		return distinctKeys(classes, written) >= written*(1-removed)-0.5
+	})
+}
+
 // fit returns the member of a family that shows as many keys as the sample, and how badly it fits otherwise.
 func (s *keySample) fit(family keyFamily) (text string, miss float64) {
-	low, high := len(s.shares), keyCountMax
+	low, high := len(s.shares), s.countMax
 	for high-low > low/200 {
 		middle := int(math.Sqrt(float64(low) * float64(high)))
 		if classes, _ := family(middle); distinctKeys(classes, s.records) < s.distinct[0]-0.5 {

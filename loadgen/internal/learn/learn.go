@@ -74,9 +74,9 @@ func (s *source) learn(ctx context.Context, o *Options) (*workload, error) {
 	if len(s.partitions(hasRecords)) == 0 {
 		return nil, nil
 	}
+	s.readConfigs(ctx)
 	per := s.findPeriod(ctx, o.Last)
 	s.findSpans(ctx, per)
-	s.readConfigs(ctx)
 	readers := s.findReaders(ctx)
 	t := s.sample(ctx, per, func(done float64) {
 		if o.Progress != nil {

@@ -15,6 +15,7 @@ const (
 	generatedKeyBytes      = 16
 	proofHeaderBytes       = 46 // the record header that a tiny value or a tombstone needs for verification
 	paddingMin, paddingMax = 4, 64 << 10
+	verifiedKeysMax        = 1 << 26 // of all compacted topics together
 	producersDefault       = 2
 	commitEveryMax         = 10 * time.Second
 	messageBytesDefault    = 1_000_000 // a topic accepts a value of this size by default
@@ -96,9 +97,9 @@ func (w *workload) busiest() (share float64) {
 	return share
 }
 
-// fitRecords chooses the sizes, the keys and the record headers for a sample. The keys are drawn as in the last
-// argument.
-func fitRecords(sample *profile, keys func() string) Records {
+// fitSample chooses the sizes, the keys and the record headers for a sample. If most records have a key, the callback
+// gives the distribution of the keys.
+func (w *workload) fitSample(sample *profile, keys func() string) Records {
 	m := Records{Keys: "none", sample: sample}
 	// Keys and record headers that the generator lacks become one record header, which has two bytes of lengths.
 	extra := (sample.keyBytes+sample.headerBytes)/sample.records - 2
@@ -117,7 +118,13 @@ func fitRecords(sample *profile, keys func() string) Records {
 	}
 	m.sizes = sortedSizes(sizes)
 	m.Sizes = &shape.Sizes{Ranges: fitSizes(m.sizes, meanOf(m.sizes))}
-	if extra -= m.tinyShare() * proofHeaderBytes; extra >= paddingMin {
+	detached := m.tinyShare() // the records whose verification data is a record header
+	for _, size := range m.sizes {
+		if len(w.topics) > 1 && size.value > shape.CopiedBytesMax {
+			detached += (1 - m.Tombstones) * size.weight
+		}
+	}
+	if extra -= detached * proofHeaderBytes; extra >= paddingMin {
 		m.HeaderBytes = min(int(math.Round(extra)), paddingMax)
 	}
 	return m

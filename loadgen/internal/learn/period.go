@@ -105,12 +105,13 @@ func (s *source) findPeriod(ctx context.Context, last time.Duration) *period {
 		return flawed(notFound)
 	}
 	per.first = per.to
+	cleaned := s.countCleaned(ctx, filled)
 	for _, p := range filled {
 		if first, ok := firsts[p]; ok {
 			per.first, p.bounds = min(per.first, max(first.millis, per.earliest)), []int64{first.offset}
 		}
 		if p.bounds != nil || listable(p) {
-			per.before += p.end - p.begin - p.offsets()
+			per.before += max(p.end-p.begin-p.offsets()-cleaned[p], 0)
 		}
 	}
 	if per.from = per.first; per.before > 0 {
@@ -120,6 +121,17 @@ func (s *source) findPeriod(ctx context.Context, last time.Duration) *period {
 	per.steps = int(max(min(stepsMax, per.seconds(), lookups/int64(len(firsts)+16)), 1))
 	s.findSteps(ctx, per, firsts)
 	return per
+}
+
+// countCleaned returns how many offsets at the start of each partition compaction has emptied. Their records may have
+// been written in the period, so they do not prove that the topic was idle at its start.
+func (s *source) countCleaned(ctx context.Context, filled []*partition) map[*partition]int64 {
+	ask := slices.DeleteFunc(slices.Clone(filled), func(p *partition) bool { return !p.topic.compacts() })
+	cleaned := map[*partition]int64{}
+	for p, oldest := range s.listWithin(ctx, ask, 0) {
+		cleaned[p] = oldest.offset - p.begin
+	}
+	return cleaned
 }
 
 func listable(p *partition) bool { return !p.unlisted }

@@ -24,6 +24,7 @@ type topicModel struct {
 // fitRecords chooses the records of each topic, and the mix that a topic without a sample gets.
 func (w *workload) fitRecords(r *report) {
 	t := w.tally
+	compacted := len(slices.DeleteFunc(slices.Clone(w.topics), func(of *topic) bool { return !w.isCompacted(of) }))
 	mixKeys, keyedShare := "none", 0.0 // the mix has the keys of the busiest topic that has keys
 	for i, topic := range w.topics {
 		m, sample := &topicModel{source: topic, share: w.topicShare(i)}, t.ofTopic(topic)
@@ -31,7 +32,7 @@ func (w *workload) fitRecords(r *report) {
 		if sample.seen == 0 {
 			continue
 		}
-		m.Records = fitRecords(sample, func() string { return summarizeKeys(sample.keys).fitKeys() })
+		m.Records = w.fitSample(sample, func() string { return w.fitKeys(i, compacted, r) })
 		if m.Keys != "none" && m.share > keyedShare {
 			mixKeys, keyedShare = m.Keys, m.share
 		}
@@ -40,7 +41,7 @@ func (w *workload) fitRecords(r *report) {
 				"none", percent(keyed), topic.name)
 		}
 	}
-	w.Records = fitRecords(&t.profile, func() string { return mixKeys })
+	w.Records = w.fitSample(&t.profile, func() string { return mixKeys })
 	for _, m := range w.models {
 		if m.sample == nil {
 			m.Records = w.Records
@@ -48,6 +49,32 @@ func (w *workload) fitRecords(r *report) {
 				m.source.name)
 		}
 	}
+}
+
+func (w *workload) isCompacted(t *topic) bool {
+	return t.compacts() || w.tally.ofTopic(t).removed() > removedMin
+}
+
+// fitKeys returns the distribution of a topic's keys. The given number of compacted topics share the keys whose last
+// values a load can verify.
+func (w *workload) fitKeys(topic, compacted int, r *report) string {
+	source, written := w.topics[topic], w.Weights.Topics[topic]
+	sample := w.tally.ofTopic(source)
+	keys := summarizeKeys(sample.keys)
+	if sample.removed() > removedMin {
+		keys.limitByCompaction(written, sample.removed())
+	}
+	if !w.isCompacted(source) || keys.countMax <= verifiedKeysMax/compacted {
+		return keys.fitKeys()
+	}
+	unlimited := keys.fitKeys()
+	keys.countMax = verifiedKeysMax / compacted
+	limited := keys.fitKeys()
+	if limited != unlimited && written > float64(keys.countMax)/10 {
+		r.differf("topic %s gets the keys %s instead of %s, so that --verify can check all compacted topics",
+			source.name, limited, unlimited)
+	}
+	return limited
 }
 
 // fitRuns chooses how many records a producer sends to a topic in a row. Runs let each topic keep the size of its
@@ -84,13 +111,16 @@ func (w *workload) compareTopics(r *report) {
 	for _, t := range w.topics {
 		t.addSteps(all)
 	}
-	for _, t := range w.topics {
+	for _, m := range w.models {
+		t := m.source
 		if t.replicas != w.replicas() {
 			r.differf("topic %s has the replication factor %d, but --rf applies to all topics", t.name, t.replicas)
 		}
 		own := make([]float64, len(all))
 		t.addSteps(own)
-		if moved := movedShare(own, all); w.Curve != nil && moved > 0.1+math.Sqrt(float64(len(own))/sum(own)) {
+		// Chance alone moves about two thirds of this share, because the records arrive in batches.
+		chance := 0.6 * math.Sqrt(float64(len(own))/(sum(own)*m.sample.batches/m.sample.records))
+		if moved := movedShare(own, all); w.Curve != nil && moved > 0.1+chance {
 			r.differf("all topics of the workload follow one rate curve, which moves %s of the records of topic %s to "+
 				"other times", percent(moved), t.name)
 		}

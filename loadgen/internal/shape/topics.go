@@ -8,6 +8,9 @@ import (
 	"strings"
 )
 
+// CopiedBytesMax is the size of the largest value that holds its own verification data if the topics have shapes.
+const CopiedBytesMax = 1024
+
 // Topics holds the properties in which single topics differ from the rest of their load, by the topics' numbers.
 type Topics struct {
 	ByNumber map[int]Topic `json:"by_number"`
