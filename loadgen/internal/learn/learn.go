@@ -112,6 +112,7 @@ func (s *source) learn(ctx context.Context, o *Options) (*workload, error) {
 	w.fitTransactions(r)
 	w.fitConfigs(r)
 	w.compareTopics(r)
+	t.forgetRecords()
 	if err := w.calibrate(o.Generate); err != nil {
 		r.failf("failed to calibrate the batches: %v", err)
 	} else {

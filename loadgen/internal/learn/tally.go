@@ -236,6 +236,14 @@ func (t *tally) disorder() float64 {
 	return ratio(float64(all-ordered), float64(all))
 }
 
+// forgetRecords frees the memory that grows with the sample, because the calibration needs memory too.
+func (t *tally) forgetRecords() {
+	t.times, t.stamps = nil, nil
+	for _, p := range t.topics {
+		p.keys = nil
+	}
+}
+
 // ofTopic returns the profile of a topic, which is empty if none of its records was read.
 func (t *tally) ofTopic(of *topic) *profile {
 	if t.topics[of] == nil {

@@ -80,13 +80,14 @@ func (w *workload) fitKeys(topic, compacted int, r *report) string {
 // fitRuns chooses how many records a producer sends to a topic in a row. Runs let each topic keep the size of its
 // batches although all topics share one linger.
 func (w *workload) fitRuns() {
-	const runsMin = 20 // of each producer in each topic; fewer runs would distort the topics' shares
+	// Each producer misses a topic's share by up to one run. With this many runs, these errors add up to about 5 %.
+	runsMin := 20 * math.Sqrt(float64(w.Producers))
 	for _, m := range w.models {
 		run := m.sample.records / m.sample.batches
 		if m.Keys != "none" {
 			run = 1 + (run-1)*float64(len(m.source.partitions))
 		}
-		m.run = max(int(math.Round(min(run, m.share*w.records/float64(runsMin*w.Producers)))), 1)
+		m.run = max(int(math.Round(min(run, m.share*w.records/runsMin))), 1)
 	}
 }
 
