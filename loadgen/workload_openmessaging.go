@@ -58,6 +58,9 @@ const (
 	// saturatingRate is the producerRate with which OpenMessaging's max-rate workloads ask for saturation.
 	saturatingRate = 10_000_000
 
+	// sharedClients is the number of producers, and of consumers, if a workload has too many for one process.
+	sharedClients = 50
+
 	openMessagingKeyCount    = 10_000
 	openMessagingKeyEntropy  = 7 // random bytes per key, which is their base64 encoding
 	openMessagingPoolDefault = 1000
@@ -234,16 +237,38 @@ func (w *workloadReader) translateClients(o *openMessagingFile, cfg *Config) err
 		topics = cfg.Topics
 	}
 	topics = max(topics, 1) * (strings.Count(cfg.Topic, ",") + 1)
+	flagged := slices.ContainsFunc([]string{"producers", "closed-loop", "groups", "consumers"}, w.given)
+	onAgents := len(cfg.Agents) > 0 || w.given("agents") || w.given("agents-ssh")
+	if !flagged && !onAgents && w.shareClients(o, topics) {
+		return nil
+	}
 	w.translated("producers", "producersPerTopic", strconv.Itoa(topics*o.Producers))
 	if o.Subscriptions != 0 && o.Consumers != 0 {
 		w.translated("groups", "subscriptionsPerTopic", strconv.Itoa(o.Subscriptions))
 		w.translated("consumers", "consumerPerSubscription", strconv.Itoa(o.Consumers))
 	}
-	if topics > 1 && !slices.ContainsFunc([]string{"producers", "closed-loop", "groups", "consumers"}, w.given) {
+	if topics > 1 && !flagged {
 		w.note("clients are counted per topic: %d topics have %d producers and %d consumers in total", topics,
 			topics*o.Producers, topics*o.Subscriptions*o.Consumers)
 	}
 	return nil
+}
+
+// shareClients lets a few clients serve all topics if one process cannot run the workload's own clients. It reports
+// whether that was necessary.
+func (w *workloadReader) shareClients(o *openMessagingFile, topics int) bool {
+	producers, consumers := topics*o.Producers, topics*o.Subscriptions*o.Consumers
+	agents := max((producers+producersMax-1)/producersMax, (consumers+consumersMax-1)/consumersMax)
+	if agents <= 1 {
+		return false
+	}
+	sharedProducers, sharedConsumers := min(producers, sharedClients), min(consumers, sharedClients)
+	w.translated("producers", "producersPerTopic", strconv.Itoa(sharedProducers))
+	w.add("consumers", strconv.Itoa(sharedConsumers))
+	w.note("%d producers and %d consumers need --agents %d. Without agents, the load keeps the topics and the rate, "+
+		"but has %d producers, and %d consumers that join no group", producers, consumers, agents, sharedProducers,
+		sharedConsumers)
+	return true
 }
 
 // translateKeys generates the record keys.

@@ -115,6 +115,11 @@ func TestOpenMessagingSettings(t *testing.T) {
 		{strings.Replace(openMessaging, "Ratio: 0.9", "Ratio: 0", 1), "", Config{},
 			func(c *Config) bool { return c.BacklogDrain > 0 && c.BacklogDrain < 1e-9 }, "3 topics"},
 		{openMessaging, "topics", Config{Topics: 10}, func(c *Config) bool { return c.Producers == 60 }, "10 topics"},
+		{openMessaging, "topics", Config{Topics: 5000}, func(c *Config) bool {
+			return c.Producers == sharedClients && c.Consumers == sharedClients && c.Groups == 0
+		}, "30000 producers and 50000 consumers need --agents 3"},
+		{openMessaging, "topics agents", Config{Topics: 5000},
+			func(c *Config) bool { return c.Producers == 30_000 && c.Groups == 2 }, "5000 topics have"},
 		{openMessaging, "consumers", Config{Create: true},
 			func(c *Config) bool { return c.Groups == 0 && c.Backlog == 0 && c.BacklogDrain == 0 }, ""},
 		{openMessaging, "records", Config{Records: 5},

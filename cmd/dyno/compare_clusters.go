@@ -92,7 +92,8 @@ func (fl *clusterPairFlags) apply(cmd *cobra.Command, agents *agentFlags) error 
 	}
 	c.Load.Create = true // the workload's partitions and topic configs apply only to new topics
 	err := fl.settings.readWorkload(cmd, fl.workload, &c.Load, func(flag string) bool {
-		return flag == "saturate" && saturates || (flag == "rate" || flag == "partitions") && given(flag)
+		applies := slices.Contains([]string{"rate", "partitions", "agents", "agents-ssh"}, flag)
+		return flag == "saturate" && saturates || applies && given(flag)
 	})
 	if own := (loadgen.Config{}); err == nil && saturates && fl.workload != "" &&
 		loadgen.ApplyWorkloadFile(fl.workload, &own, nil) == nil && own.Profile.Curve != nil {
