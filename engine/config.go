@@ -197,9 +197,9 @@ type Limits struct {
 	// clients write, because a lagging replica also receives new records this way. See multiraft/catchupthrottle.go.
 	CatchUpBytesPerSecond int64
 	// Unpaced turns off all that the node does to share its disk and its links: no work waits for the I/O scheduler,
-	// commits are not spaced, and a backlog is sent and stored at once. The limits on memory and on disk space still
-	// slow the producers, and CatchUpBytesPerSecond still applies. Config.Disk is ignored. The node marks no backlog,
-	// so other nodes also store its old entries at once.
+	// commits are not spaced and write whole pages, and a backlog is sent and stored at once. The limits on memory and
+	// on disk space still slow the producers, and CatchUpBytesPerSecond still applies. Config.Disk is ignored. The node
+	// marks no backlog, so other nodes also store its old entries at once.
 	Unpaced bool
 }
 

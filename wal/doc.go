@@ -304,7 +304,7 @@
 //
 // There is no batching timer. The records that arrive during a sync form the next frame, so frames grow with the load
 // and a lone record never waits. After acknowledging several submissions the flusher yields once, so that submissions
-// triggered by those acknowledgements join the next frame. On a disk with a known limit, a frame takes at most
+// triggered by those acknowledgements join the next frame. On a disk that has shown a limit, a frame takes at most
 // about 100 ms, and the flusher leaves time between frames if commits crowd the disk or other work waits for it; see
 // package iosched.
 //

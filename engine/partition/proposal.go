@@ -28,8 +28,8 @@ type Append struct {
 	next *Append // next duplicate waiting for the same original batch; only the partition's worker uses it
 }
 
-// Reply receives the outcome of an Append. Appended is called once, on the worker goroutine of the Raft group, and must
-// not block.
+// Reply receives the outcome of an Append. Appended is called once, by the worker of the Raft group, and must not
+// block.
 type Reply interface{ Appended(a *Append) }
 
 // Bind sets a.Waiter to the Append itself, as Partition.Stamp requires, and returns the Raft proposal to pass to the

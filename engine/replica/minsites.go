@@ -43,7 +43,7 @@ func (s *Sites) count() int {
 
 // VisibilityLimiter is a state machine that can hide applied entries from its readers.
 type VisibilityLimiter interface {
-	// Show lets readers see the entries up to and including the index upTo. It runs on the worker goroutine. The index
+	// Show lets readers see the entries up to and including the index upTo. The group's worker calls it. The index
 	// never decreases from one call to the next, unless the previous call passed ShowAll.
 	Show(upTo ids.LogIndex)
 }
