@@ -48,7 +48,7 @@ func (s *session) takeMark() (m mark) {
 	if s.cfg.Warmup == 0 || s.cfg.System != nil || s.cfg.Transactions || s.cfg.ConsumeOnly || m.err != nil {
 		return m
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), markTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), s.cfg.markTimeout())
 	defer cancel()
 	if m.ends, _ = s.loaded.Ends(ctx); m.ends != nil { // the producers report an outage
 		m.at = s.clk.wallAt((asked + s.clk.now()) / 2)
@@ -56,8 +56,12 @@ func (s *session) takeMark() (m mark) {
 	return m
 }
 
-// markTimeout limits the listing of the offsets at the start of the timed window, and thereby the error of its time.
-const markTimeout = time.Second
+// markTimeout limits the listing of the offsets at the start of the timed window. The time of the offsets can be wrong
+// by half of the timeout, and that error must not pass for a missed rate.
+func (c *Config) markTimeout() time.Duration {
+	tolerated := max(finalLagMax, time.Duration(missedShareMin*float64(c.Duration)))
+	return min(2*tolerated, time.Second)
+}
 
 func (s *session) marked() {
 	if s.cfg.Marked != nil {

@@ -10,6 +10,7 @@ import (
 
 	"dyno/internal/faultproxy"
 	"dyno/internal/simtest"
+	"dyno/internal/sleep"
 	"dyno/loadgen"
 	"dyno/loadgen/internal/loadtest"
 )
@@ -48,6 +49,27 @@ func TestOutageAtEndOfWarmup(t *testing.T) {
 		cfg.Duration = 2 * time.Second
 		if r := loadtest.RunClean(t, cfg); r.Detail.Confirmed == 0 || r.Detail.Confirmed > 220 {
 			t.Errorf("%d of %d records count for the window", r.Detail.Confirmed, r.Acked)
+		}
+	})
+}
+
+// A cluster with many partitions lists its offsets slowly, so they are newer than the middle of the request.
+func TestSlowListingIsNoMissedRate(t *testing.T) {
+	t.Parallel()
+	simtest.Run(t, func(t *simtest.T) {
+		var marks atomic.Int32
+		cluster := loadtest.Cluster(t)
+		cluster.ControlKey(int16(kmsg.ListOffsets), func(kmsg.Request) (kmsg.Response, error, bool) {
+			cluster.KeepControl()
+			if marks.Load() == 1 {
+				cluster.SleepControl(func() { sleep.For(t.Context(), 600*time.Millisecond) })
+			}
+			return nil, nil, false
+		})
+		cfg := loadtest.Config(cluster)
+		cfg.Rate, cfg.Warmup, cfg.Duration, cfg.Marked = 100, time.Second, 5*time.Second, func() { marks.Add(1) }
+		if r := loadtest.RunClean(t, cfg); r.Saturated != loadgen.BottleneckNone || r.MsgsPerS < 99 {
+			t.Errorf("%v records/s, bottleneck %s: %s", r.MsgsPerS, r.Saturated, r.Detail.Why)
 		}
 	})
 }
