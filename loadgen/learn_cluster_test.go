@@ -109,13 +109,13 @@ func TestLearnSamplesRareTopicsWithinTheLimit(t *testing.T) {
 	})
 }
 
-// fillHour writes 5 records in each second of an hour, and the given number in 3 s of every 10 minutes.
-func (l *learnLab) fillHour(burst int, change func(i int, r *kgo.Record)) {
+// fillHour writes 5 records in each second of an hour, but the burst's number in some seconds of every 10 minutes.
+func (l *learnLab) fillHour(burst, seconds int, change func(i int, r *kgo.Record)) {
 	var times []time.Time
 	start := time.Now().Add(-time.Hour)
 	for second := range 3600 {
 		n := 5
-		if second%600 >= 20 && second%600 < 23 {
+		if second%600 >= 10 && second%600 < 10+seconds {
 			n = burst
 		}
 		for i := range n {
@@ -131,19 +131,28 @@ func (l *learnLab) fillHour(burst int, change func(i int, r *kgo.Record)) {
 func TestLearnShortBursts(t *testing.T) {
 	unchanged := func(int, *kgo.Record) {}
 	runInLearnLab(t, "bursts", func(l *learnLab) {
-		l.fillHour(500, unchanged)
+		l.fillHour(500, 3, unchanged)
 		rates := l.learnt("t", loadgen.LearnOptions{}, "the source has short bursts").Profile.Curve.Rates
 		l.near("the peak", slices.Max(rates), 500, 0.02)
 		l.near("the rate between two bursts", rates[len(rates)/12], 5, 0.05)
 		high := slices.DeleteFunc(slices.Clone(rates), func(rate float64) bool { return rate < 250 })
 		l.near("the seconds in bursts", float64(len(high)*3600/len(rates)), 18, 0.1)
 	})
+	runInLearnLab(t, "a burst that fills most of a step", func(l *learnLab) {
+		l.fillHour(60, 40, unchanged)
+		summary, err := l.learn(l.Context(), "t", loadgen.LearnOptions{})
+		l.must(err)
+		l.near("the peak", slices.Max(l.workload(l.out).Profile.Curve.Rates), 60, 0.05)
+		if strings.Contains(summary, "--duration") {
+			l.Error("the suggested command shortens the bursts")
+		}
+	})
 	runInLearnLab(t, "even", func(l *learnLab) {
-		l.fillHour(5, unchanged)
+		l.fillHour(5, 0, unchanged)
 		l.near("the steps", float64(len(l.learnt("t", loadgen.LearnOptions{}).Profile.Curve.Rates)), 60, 0)
 	})
 	runInLearnLab(t, "late timestamps", func(l *learnLab) {
-		l.fillHour(5, func(i int, r *kgo.Record) {
+		l.fillHour(5, 0, func(i int, r *kgo.Record) {
 			if i >= 3010 && i < 3014 { // each partition gets one
 				r.Timestamp = r.Timestamp.Add(50 * time.Second)
 			}
@@ -193,7 +202,87 @@ func TestLearnSeesNoIdlenessInACleanedStart(t *testing.T) {
 			l.cluster.KeepControl()
 			return resp, nil, r.(*kmsg.ListOffsetsRequest).Topics[0].Partitions[0].Timestamp == -2
 		})
-		l.near("the duration", l.learnt("t,c", loadgen.LearnOptions{}).Duration.Seconds(), 4, 0.01)
+		const note = "not measured: when the first 450 records of topic c were written"
+		l.near("the duration", l.learnt("t,c", loadgen.LearnOptions{}, note).Duration.Seconds(), 4, 0.01)
+		l.cluster.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.DescribeConfigs}, Err: kerr.TopicAuthorizationFailed,
+			Count: -1})
+		l.near("the duration without configs", l.learnt("t,c", loadgen.LearnOptions{}).Duration.Seconds(), 4, 0.01)
+	})
+}
+
+func TestLearnLeavesOutATopicWhoseClockIsAhead(t *testing.T) {
+	for name, records := range map[string]int{"minority": 1000, "majority": 8000} {
+		runInLearnLab(t, name, func(l *learnLab) {
+			cl := l.client()
+			l.fill(cl, 4000, nil)
+			l.fill(cl, records, func(i int, r *kgo.Record) {
+				r.Topic, r.Partition, r.Timestamp = "u", int32(i%2), r.Timestamp.Add(time.Hour)
+			})
+			_, err := l.learn(l.Context(), "t,u", loadgen.LearnOptions{})
+			if !strings.Contains(fmt.Sprint(err), "topic u is left out, because its timestamps lie in the future") {
+				l.Errorf("error %v", err)
+			}
+			l.near("the peak", slices.Max(l.workload(l.out).Profile.Curve.Rates), 1000, 0.05)
+		})
+	}
+}
+
+func TestLearnNamesATopicWhoseClockIsBehind(t *testing.T) {
+	inLearnLab(t, func(l *learnLab) {
+		cl, last := l.client(), loadgen.LearnOptions{Last: 10 * time.Minute}
+		behind := func(_ int, r *kgo.Record) { r.Topic, r.Partition, r.Timestamp = "u", 0, l.start.Add(-time.Hour) }
+		l.fill(cl, 4000, nil)
+		l.fill(cl, 10, behind)
+		l.learnt("t,u", last, "the workload lacks 1 of the 2 topics, and their 2 partitions")
+		l.cluster.ControlKey(int16(kmsg.ListGroups), func(kmsg.Request) (kmsg.Response, error, bool) {
+			l.cluster.DropControl()
+			l.cluster.SleepControl(func() { l.fill(cl, 10, behind) })
+			return nil, nil, false
+		})
+		_, err := l.learn(l.Context(), "t,u", last)
+		if !strings.Contains(fmt.Sprint(err), "topic u is left out, because its new records have timestamps from") {
+			l.Errorf("error %v", err)
+		}
+	})
+}
+
+// Topic u has few of the records, but nearly all of the bytes.
+func TestLearnKeepsTheBytesThatGroupsRead(t *testing.T) {
+	inLearnLab(t, func(l *learnLab) {
+		cl := l.client()
+		l.fill(cl, 4000, func(i int, r *kgo.Record) {
+			if i%40 == 0 {
+				r.Topic, r.Value = "u", make([]byte, 100_000)
+			}
+		})
+		for _, group := range []string{"a", "b", "c"} {
+			offsets := kadm.Offsets{}
+			offsets.AddOffset("u", 0, 50, -1)
+			l.must(kadm.NewClient(cl).CommitAllOffsets(l.Context(), group, offsets))
+		}
+		l.near("the groups", float64(l.learnt("[!r]", loadgen.LearnOptions{}, "matches 2 of").Groups), 3, 0)
+	})
+}
+
+// The other topic's gaps must not count for a topic of which no record can be read.
+func TestLearnCompactsNoTopicWithoutASample(t *testing.T) {
+	inLearnLab(t, func(l *learnLab) {
+		l.create(1, "cleanup.policy=compact", "c")
+		l.fill(l.client(), 4000, func(i int, r *kgo.Record) {
+			if i%2 == 0 {
+				r.Topic, r.Partition, r.Key = "c", 0, fmt.Append(nil, i%500)
+			}
+			if i == 0 { // the log keeps its start
+				r.Key = []byte("first")
+			}
+		})
+		l.cluster.Compact()
+		l.cluster.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.Fetch}, Topic: "t", Err: kerr.TopicAuthorizationFailed,
+			Count: -1})
+		summary, _ := l.learn(l.Context(), "t,c", loadgen.LearnOptions{})
+		if !strings.Contains(summary, "topic c is compacted") || strings.Contains(summary, "topic t is compacted") {
+			l.Error("the summary must call only topic c compacted")
+		}
 	})
 }
 

@@ -212,7 +212,8 @@ func TestLearnKeepsWhatPrecedesAFault(t *testing.T) {
 }
 
 func TestLearnLingersOnlyForTheStoredBytes(t *testing.T) {
-	for size, long := range map[int]bool{2000: false, 100: true} {
+	// No linger reaches the stored bytes of the smallest records.
+	for size, long := range map[int]bool{2000: false, 100: true, 45: false} {
 		runInLearnLab(t, fmt.Sprint(size), func(l *learnLab) {
 			l.fill(l.client(), 400, func(i int, r *kgo.Record) {
 				r.Value, r.Timestamp = make([]byte, size), l.start.Add(time.Duration(i)*100*time.Millisecond)

@@ -149,10 +149,9 @@ func (all *spans) cellRates(steps int) (rates []float64) {
 		means[s.from/all.cells] += s.count / float64(all.cells)
 	}
 	bursty := map[int]bool{}
-	for _, s := range all.list {
-		even := means[s.from/all.cells] * float64(s.to-s.from)
-		if s.count > 1.5*even+6*math.Sqrt(even)+burstRecordsMin { // chance explains a smaller excess
-			bursty[s.from/all.cells] = true
+	for i, s := range all.list {
+		if step := s.from / all.cells; all.beginsBurst(i, means[step]) {
+			bursty[step] = true
 		}
 	}
 	if len(bursty) == 0 {
@@ -166,6 +165,23 @@ func (all *spans) cellRates(steps int) (rates []float64) {
 		rates = append(rates, slices.Repeat([]float64{rate}, s.to-s.from)...)
 	}
 	return rates
+}
+
+// beginsBurst reports whether some consecutive spans of one step, from the given position on, have far more offsets
+// than the step's mean explains. A single span would not do, because the search cuts a long burst into short spans.
+func (all *spans) beginsBurst(first int, mean float64) bool {
+	from, count := all.list[first].from, 0.0
+	for _, s := range all.list[first:] {
+		if s.from/all.cells != from/all.cells {
+			break
+		}
+		count += s.count
+		even := mean * float64(s.to-from)
+		if count > 1.2*even+6*math.Sqrt(even)+burstRecordsMin { // chance explains a smaller excess
+			return true
+		}
+	}
+	return false
 }
 
 // addBursts refines the steps that have a burst. The curve must come from the bounds of the steps.

@@ -95,6 +95,9 @@ func (w *workload) calibrate(generate Generator) error {
 	}
 	w.predicted.busiest = c.busiestShare()
 	miss := c.fit(w.linger)
+	if miss > 0.1 && !w.compresses() { // a long linger would save some batch headers, and still miss
+		miss = c.fit(min(w.linger, lingerLong))
+	}
 	if longest := w.linger; longest > lingerLong {
 		// Only the stored bytes justify a long linger. The bound leaves a margin for the error of the prediction.
 		lingers := []time.Duration{5, 20, 100, 200, 500, 1000}
@@ -114,7 +117,7 @@ func (w *workload) calibrate(generate Generator) error {
 // bytes of all topics then miss.
 func (c *calibration) fit(linger time.Duration) float64 {
 	c.linger, c.predicted.batchRecords = linger, c.form(linger)
-	if slices.ContainsFunc(c.models, func(m *topicModel) bool { return m.codec != 0 }) {
+	if c.compresses() {
 		c.fitCompressibilities()
 	}
 	c.predictBytes()
@@ -123,6 +126,11 @@ func (c *calibration) fit(linger time.Duration) float64 {
 		c.predicted.wireBytes += m.share * m.wireBytes
 	}
 	return math.Abs(c.predicted.wireBytes/c.storedBytes() - 1)
+}
+
+// compresses reports whether any topic stores compressed batches.
+func (w *workload) compresses() bool {
+	return slices.ContainsFunc(w.models, func(m *topicModel) bool { return m.codec != 0 })
 }
 
 // storedBytes returns the mean size of the source's records as stored.
@@ -232,7 +240,8 @@ func (c *calibration) form(linger time.Duration) float64 {
 			sinks[c.brokers[r.index]] = s
 		}
 		if open[r.index] < s.first {
-			open[r.index], c.batches = int32(len(c.batches)), append(c.batches, formed{first: r.at, topic: c.topicOf[r.index]})
+			open[r.index] = int32(len(c.batches))
+			c.batches = append(c.batches, formed{first: r.at, topic: c.topicOf[r.index]})
 		}
 		r.batch = open[r.index]
 		b := &c.batches[r.batch]
@@ -270,7 +279,7 @@ func (c *calibration) predictBytes() {
 	for _, r := range c.trace {
 		traces[c.topicOf[r.index]].values += float64(r.value)
 	}
-	if slices.ContainsFunc(c.models, func(m *topicModel) bool { return m.codec != 0 }) {
+	if c.compresses() {
 		c.compress(traces)
 	}
 	for i, m := range c.models {
@@ -354,8 +363,8 @@ func (w *workload) notePredictions(r *report) {
 			"over each second, and waits up to %v for a batch", span.Round(100*time.Microsecond), w.linger)
 	}
 	if w.linger > lingerLong {
-		r.differf("the source's stored bytes need a linger of %v, which is part of every latency: to shorten it, edit "+
-			"the key linger in the file", w.linger)
+		r.differf("the workload has a linger of %v, to come closer to the source's stored bytes; that time "+
+			"is part of every latency: to shorten it, edit the key linger in the file", w.linger)
 	}
 }
 
@@ -366,7 +375,7 @@ func (w *workload) noteTopicPredictions(r *report) {
 	}
 	for _, m := range w.models {
 		if m.generated < predictedMin {
-			r.notef("not measured: how well the batches of topic %s match, because it has too few of the records",
+			r.notef("not measured: how well the batches of topic %s match, because the topic has too few records",
 				m.source.name)
 		} else {
 			m.notePredictions(" in topic "+m.source.name, r)

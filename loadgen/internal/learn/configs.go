@@ -98,7 +98,7 @@ func (t *topic) ownCodec() (codec int, ok bool) {
 func (w *workload) fitConfigs(r *report) {
 	for _, m := range w.models {
 		m.configs = map[string]string{}
-		m.fitPolicy(r)
+		m.fitPolicy(w.tally.ofTopic(m.source).removed(), r)
 		if _, own := m.source.ownCodec(); own {
 			m.configs[codecConfig] = m.source.configs[codecConfig].value
 		}
@@ -118,10 +118,10 @@ func (w *workload) fitConfigs(r *report) {
 	}
 }
 
-// fitPolicy chooses the topic's cleanup policy.
-func (m *topicModel) fitPolicy(r *report) {
+// fitPolicy chooses the topic's cleanup policy, given the share of its own records that compaction has removed.
+func (m *topicModel) fitPolicy(removed float64, r *report) {
 	name := m.source.name
-	switch removed := m.sample.removed(); {
+	switch {
 	case removed > removedMin:
 		r.differf("topic %s is compacted, and %s of the period's records are gone: they count in the rate, but "+
 			"the sizes, keys and batches are those of the remaining records; a shorter --last avoids this",

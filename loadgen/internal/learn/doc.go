@@ -6,8 +6,8 @@
 //
 //  1. ListOffsets by timestamp finds the period, and counts each partition's offsets in each step of the period. These
 //     counts give the rate curve and the weights (period.go). A few fetches check the records at which the period
-//     starts and ends, because their timestamps can be wrong (timeline.go).
-//     Further searches find short bursts within the steps (bursts.go).
+//     starts and ends, because their timestamps can be wrong (timeline.go). A topic with a wrong clock is left out
+//     (clocks.go). Further searches find short bursts within the steps (bursts.go).
 //  2. The topics' configs are read (configs.go), and the groups that read each topic actively are counted (groups.go).
 //  3. Fetch requests read a sample of the period's offsets, and some more offsets of each rare topic (sample.go). The
 //     sample gives each topic's sizes (sizes.go), keys (keys.go), batches and share of transaction markers. It also

@@ -311,7 +311,7 @@ func (w *workload) flags() string {
 	if w.pace.rate == 0 {
 		text = "--rate " + strconv.Itoa(rateAssumed)
 	}
-	if w.pace.duration > 10*time.Minute {
+	if w.pace.duration > 10*time.Minute && w.pace.burstPeak == 0 { // a shorter run would shorten the bursts
 		text += " --duration 5m"
 	}
 	if rf := w.replicas(); rf > 1 {

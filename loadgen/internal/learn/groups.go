@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// A group reads a topic actively if it has committed an offset behind the start of the period, or if the topic is
+// A group reads a topic actively if it has committed an offset after the start of the period, or if the topic is
 // assigned to one of its members. If the assignments are unknown, any commit of a group that has members counts.
 
 const groupsPerRequest = 100
@@ -119,12 +119,21 @@ func (t *topic) findCommits(commits map[int32]kadm.OffsetResponse) (has, recent 
 	return has, recent
 }
 
-// fitGroups chooses the number of groups that reads as many records as the source's groups do.
-func (w *workload) fitGroups(found *readers, r *report) {
-	var reads float64
+// readsPerByte returns how often the source's groups read a stored byte on average.
+func (w *workload) readsPerByte() float64 {
+	var stored, read float64
 	for i, t := range w.topics {
-		reads += w.topicShare(i) * float64(t.groups)
+		sample := w.tally.ofTopic(t)
+		recordBytes := cmp.Or(ratio(sample.wire, sample.records), ratio(w.tally.wire, w.tally.records), 1)
+		stored += w.topicShare(i) * recordBytes
+		read += w.topicShare(i) * recordBytes * float64(t.groups)
 	}
+	return read / stored
+}
+
+// fitGroups chooses the number of groups that reads as many bytes as the source's groups do.
+func (w *workload) fitGroups(found *readers, r *report) {
+	reads := w.readsPerByte()
 	w.groups = int(math.Round(reads))
 	if reads > 0.1 {
 		w.groups = max(w.groups, 1)
@@ -137,8 +146,8 @@ func (w *workload) fitGroups(found *readers, r *report) {
 			found.dormant)
 	}
 	if slices.ContainsFunc(w.topics, func(t *topic) bool { return t.groups != w.groups }) {
-		r.differf("the topics have different numbers of groups, %.1f for the mean record, but the workload has %d for "+
-			"every topic", reads, w.groups)
+		r.differf("the topics have different numbers of groups, which read each byte %.1f times on average, but "+
+			"every topic of the workload has %d", reads, w.groups)
 	}
 	if w.groups == 0 {
 		return

@@ -89,6 +89,7 @@ func (s *source) learn(ctx context.Context, o *Options) (*workload, error) {
 	if t.scattered() {
 		s.useWholeLogs()
 	}
+	s.reportTopicsBehind(ctx, per)
 	w := newWorkload(s.topics, t, r)
 	if len(w.topics) == 0 {
 		return nil, nil

@@ -73,15 +73,22 @@ type workload struct {
 // newWorkload divides the records among the topics and partitions.
 func newWorkload(topics []*topic, t *tally, r *report) *workload {
 	w := &workload{tally: t, Model: Model{Records: Records{Keys: "none"}, Producers: producersDefault}}
+	var idle, idlePartitions int
 	for _, topic := range topics {
 		if counts := t.written(topic); sum(counts) > 0 {
 			w.topics, w.records = append(w.topics, topic), w.records+sum(counts)
 			w.Weights.Topics = append(w.Weights.Topics, sum(counts))
 			w.Weights.Partitions = append(w.Weights.Partitions, counts)
 			w.Partitions = max(w.Partitions, len(counts))
-		} else if slices.ContainsFunc(topic.partitions, hasRecords) {
+			continue
+		}
+		idle, idlePartitions = idle+1, idlePartitions+len(topic.partitions)
+		if slices.ContainsFunc(topic.partitions, hasRecords) {
 			r.notef("topic %s has no records in the period, and is left out", topic.name)
 		}
+	}
+	if idle > 0 {
+		r.differf("the workload lacks %d of the %d topics, and their %d partitions", idle, len(topics), idlePartitions)
 	}
 	return w
 }

@@ -19,7 +19,8 @@ func matches(pattern string, t kmsg.MetadataResponseTopic) bool {
 		return false
 	}
 	internal := t.IsInternal || strings.HasPrefix(*t.Topic, "__")
-	matched, _ := path.Match(pattern, *t.Topic) // an invalid pattern matches nothing
+	pattern = strings.ReplaceAll(pattern, "[!", "[^") // the shell's spelling of a negation
+	matched, _ := path.Match(pattern, *t.Topic)       // an invalid pattern matches nothing
 	return matched && (!internal || strings.HasPrefix(pattern, "_"))
 }
 
@@ -60,8 +61,8 @@ func (s *source) selectTopics(selector string, all []kmsg.MetadataResponseTopic)
 		}
 	}
 	if len(names) == 0 {
-		s.report.failf("the pattern %s matches no topic that this user may describe: * stands for any text, and a dot "+
-			"only for a dot", selector)
+		s.report.failf("the pattern %s matches no topic that this user may describe; patterns are those of the "+
+			"shell, not regular expressions", selector)
 	} else {
 		s.report.notef("the pattern %s matches %d of the topics that this user may describe", selector, len(names))
 	}

@@ -76,7 +76,7 @@ func (s *source) useWholeLogs() {
 // findPeriod finds the period that ends with the newest record and lasts at most as long as given. It sets the bounds
 // of the partitions. If there is no such period, it uses the whole logs.
 func (s *source) findPeriod(ctx context.Context, last time.Duration) *period {
-	per, filled := &period{steps: 1, listed: time.Now()}, s.partitions(hasRecords)
+	per := &period{steps: 1, listed: time.Now()}
 	flawed := func(flaw string) *period {
 		s.useWholeLogs()
 		return &period{steps: 1, listed: per.listed, flaw: flaw}
@@ -84,6 +84,8 @@ func (s *source) findPeriod(ctx context.Context, last time.Duration) *period {
 	const notFound = "the search for the period has not finished"
 	s.checks.left = s.meter.left() / 4
 	now := per.listed.UnixMilli()
+	s.dropTopicsAhead(ctx, now)
+	filled := s.partitions(hasRecords)
 	switch per.to = s.findEnd(ctx, filled, now+aheadMax); {
 	case !slices.ContainsFunc(filled, listable):
 		return flawed(notFound)
@@ -114,6 +116,7 @@ func (s *source) findPeriod(ctx context.Context, last time.Duration) *period {
 			per.before += max(p.end-p.begin-p.offsets()-cleaned[p], 0)
 		}
 	}
+	s.noteCleaned(cleaned)
 	if per.from = per.first; per.before > 0 {
 		per.from = per.earliest
 	}
@@ -126,12 +129,30 @@ func (s *source) findPeriod(ctx context.Context, last time.Duration) *period {
 // countCleaned returns how many offsets at the start of each partition compaction has emptied. Their records may have
 // been written in the period, so they do not prove that the topic was idle at its start.
 func (s *source) countCleaned(ctx context.Context, filled []*partition) map[*partition]int64 {
-	ask := slices.DeleteFunc(slices.Clone(filled), func(p *partition) bool { return !p.topic.compacts() })
+	uncompacted := func(p *partition) bool { return p.topic.configs != nil && !p.topic.compacts() }
+	ask := slices.DeleteFunc(slices.Clone(filled), uncompacted)
 	cleaned := map[*partition]int64{}
 	for p, oldest := range s.listWithin(ctx, ask, 0) {
 		cleaned[p] = oldest.offset - p.begin
 	}
 	return cleaned
+}
+
+// noteCleaned notes the topics that have lost many records just before their first record of the period.
+func (s *source) noteCleaned(cleaned map[*partition]int64) {
+	for _, t := range s.topics {
+		var gone, left int64
+		for _, p := range t.partitions {
+			left += p.offsets()
+			if p.bounds != nil && p.bounds[0] == p.begin+cleaned[p] {
+				gone += cleaned[p]
+			}
+		}
+		if gone > left/10 {
+			s.report.notef("not measured: when the first %d records of topic %s were written, because compaction has "+
+				"removed them; they do not count in the rate", gone, t.name)
+		}
+	}
 }
 
 func listable(p *partition) bool { return !p.unlisted }
