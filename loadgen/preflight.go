@@ -66,7 +66,7 @@ func (s *session) preflight(ctx context.Context) error {
 			err = cmp.Or(own.checkExisting(topic, configs), err)
 		}
 		if !cfg.ConsumeOnly {
-			err = cmp.Or(err, cfg.fitBatches(topic.Name, configs, explicit))
+			err = cmp.Or(err, cfg.fitBatches(i, topic.Name, configs, explicit))
 		}
 		if err != nil {
 			return err
@@ -168,18 +168,20 @@ const batchHeaderBytes = 160
 
 // fitBatches lowers the batch size to a topic's max.message.bytes, unless the user chose the size. A broker applies the
 // limit after compression. If the batches are compressed, a record above the limit may therefore still be accepted.
-func (c *Config) fitBatches(topic string, configs topicConfigs, explicit bool) error {
+func (c *Config) fitBatches(number int, topic string, configs topicConfigs, explicit bool) error {
 	limit, compressed := int(configs.number("max.message.bytes")), c.Compression != "none"
+	sizes, ownLimit := c.sizesOfTopic(number)
 	switch {
-	case limit < 0 || limit >= cmp.Or(c.BatchBytes, max(batchBytes, c.sizes.batch)):
-	case !compressed && c.sizes.least > limit:
+	case limit < 0 || limit >= cmp.Or(c.BatchBytes, max(batchBytes, sizes.batch)) && !ownLimit:
+	case !compressed && sizes.least > limit:
 		return client.Refusal(fmt.Errorf("topic %s would reject every record with MESSAGE_TOO_LARGE: a value has %d "+
-			"bytes, but max.message.bytes is %d", topic, c.sizes.least, limit))
+			"bytes, but max.message.bytes is %d", topic, sizes.least, limit))
+	case ownLimit:
 	case !compressed && explicit && c.BatchBytes > limit+batchHeaderBytes:
 		return usage("batches of %d bytes exceed the max.message.bytes of topic %s, which is %d: lower --batch-bytes",
 			c.BatchBytes, topic, limit)
 	case compressed && !explicit:
-		c.BatchBytes = max(limit, c.sizes.batch)
+		c.BatchBytes = max(limit, sizes.batch)
 	case !compressed:
 		c.BatchBytes = max(limit, batchBytesMin)
 	}

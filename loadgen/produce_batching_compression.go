@@ -52,7 +52,9 @@ func producerOpts(cfg *Config, shared []kgo.Opt) []kgo.Opt {
 		opts = append(opts, kgo.MetadataMaxAge(time.Hour))
 	}
 	opts = slices.Concat(opts, cfg.metadataOpts(), cfg.deliveryOpts())
-	if limit := cmp.Or(cfg.BatchBytes, max(batchBytes, cfg.sizes.batch)); limit != batchBytes {
+	if cfg.Workload.TopicShapes != nil {
+		opts = append(opts, kgo.ProducerBatchMaxBytesFn(cfg.batchLimits()))
+	} else if limit := cmp.Or(cfg.BatchBytes, max(batchBytes, cfg.sizes.batch)); limit != batchBytes {
 		opts = append(opts, kgo.ProducerBatchMaxBytes(int32(limit)))
 	}
 	switch cfg.Acks {

@@ -59,7 +59,8 @@ func (s *session) result(v *Verification) *Result {
 	if why := s.stopped.Load(); why != nil {
 		r.Detail.Stopped = *why
 	}
-	if r.Detail.Notes = slices.Concat(s.notes, cfg.lingerNotes()); cfg.measuresBrokers() {
+	r.Detail.Notes = slices.Concat(s.notes, cfg.lingerNotes(), cfg.runNotes())
+	if cfg.measuresBrokers() {
 		r.Detail.Breakdown = s.breakdown(r)
 	}
 	if len(cfg.Agents) > 0 {

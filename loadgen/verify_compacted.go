@@ -31,7 +31,7 @@ func (c *Config) validateCompaction() error {
 	switch {
 	case !(c.Tombstones >= 0 && c.Tombstones <= 1):
 		return usage("tombstones %v: want a share of 0 to 1", c.Tombstones)
-	case c.Tombstones > 0 && (!c.Workload.keyed() || c.System != nil):
+	case c.Tombstones > 0 && (!c.Workload.hasKeyedTopic() || c.System != nil):
 		return usage("tombstones need the Kafka protocol and records with keys: add --keys")
 	}
 	return c.checkCompacted(c.Topic, c.TopicConfigs)

@@ -128,9 +128,10 @@ func (w *workloadReader) overrideTopicShapes(load *Workload, configs map[string]
 		w.note("topic-shapes is ignored, because all topics share the samples")
 		return
 	}
+	keyless := w.given("keys") && load.Keys.Kind == "none"
 	load.TopicShapes, _ = load.TopicShapes.Without(func(name string) bool {
 		_, configured := configs[name]
-		return configured || w.table.Find(name) != nil && w.given(name)
+		return configured || keyless && name == "tombstones" || w.table.Find(name) != nil && w.given(name)
 	})
 }
 

@@ -115,11 +115,6 @@ func TestOpenMessagingSettings(t *testing.T) {
 		{strings.Replace(openMessaging, "Ratio: 0.9", "Ratio: 0", 1), "", Config{},
 			func(c *Config) bool { return c.BacklogDrain > 0 && c.BacklogDrain < 1e-9 }, "3 topics"},
 		{openMessaging, "topics", Config{Topics: 10}, func(c *Config) bool { return c.Producers == 60 }, "10 topics"},
-		{openMessaging, "topics", Config{Topics: 5000}, func(c *Config) bool {
-			return c.Producers == sharedClients && c.Consumers == sharedClients && c.Groups == 0
-		}, "30000 producers and 50000 consumers need --agents 3"},
-		{openMessaging, "topics agents", Config{Topics: 5000},
-			func(c *Config) bool { return c.Producers == 30_000 && c.Groups == 2 }, "5000 topics have"},
 		{openMessaging, "consumers", Config{Create: true},
 			func(c *Config) bool { return c.Groups == 0 && c.Backlog == 0 && c.BacklogDrain == 0 }, ""},
 		{openMessaging, "records", Config{Records: 5},
@@ -151,6 +146,22 @@ func TestOpenMessagingSettings(t *testing.T) {
 		if _, err := read(t, text, &Config{}); !errors.Is(err, ErrUsage) || !strings.Contains(fmt.Sprint(err), part) {
 			t.Errorf("%q: %v, want %s", text, err, part)
 		}
+	}
+}
+
+func TestOpenMessagingWithTooManyClients(t *testing.T) {
+	alone := Config{Topics: 5000}
+	notes, err := read(t, openMessaging, &alone, "topics")
+	if err != nil || alone.Producers != sharedClients || alone.Consumers != sharedClients || alone.Groups != 0 {
+		t.Errorf("without agents: %+v, %v", alone, err)
+	}
+	if want := "30000 producers and 50000 consumers need --agents 3"; !strings.Contains(fmt.Sprint(notes), want) {
+		t.Errorf("the notes %q lack %q", notes, want)
+	}
+	onAgents := Config{Topics: 5000}
+	_, err = read(t, openMessaging, &onAgents, "topics", "agents")
+	if err != nil || onAgents.Producers != 30_000 || onAgents.Groups != 2 {
+		t.Errorf("with agents: %+v, %v", onAgents, err)
 	}
 }
 

@@ -30,6 +30,9 @@ func (w *Workload) ofTopic(topic int) Workload {
 	if t.Sizes != nil {
 		own.Size = Size{Mix: t.Sizes}
 	}
+	if t.Lognormal != "" {
+		own.Size, _ = ParseSize(t.Lognormal) // validateTopicShapes reports the error
+	}
 	if t.Keys != "" {
 		own.Keys, _ = ParseKeys(t.Keys) // validateTopicShapes reports the error
 	}
@@ -67,6 +70,19 @@ func (c *Config) newTopic(topic int) (partitions int, configs map[string]string)
 	return own.Partitions, own.TopicConfigs
 }
 
+// hasKeyedTopic reports whether the records of any topic have keys.
+func (w *Workload) hasKeyedTopic() bool {
+	if w.keyed() || w.TopicShapes == nil {
+		return w.keyed()
+	}
+	for topic := range w.TopicShapes.ByNumber {
+		if own := w.ofTopic(topic); own.keyed() {
+			return true
+		}
+	}
+	return false
+}
+
 // deletesKeys reports whether any topic gets tombstones.
 func (c *Config) deletesKeys() bool {
 	if c.Workload.TopicShapes == nil {
@@ -94,10 +110,12 @@ func (c *Config) validateTopicShapes() error {
 		if topic >= c.topicCount() {
 			return usage("topic-shapes has topic %d, but the %d topics are numbered from 0", topic, c.topicCount())
 		}
-		_, err := ParseKeys(cmp.Or(shapes.Of(topic).Keys, "none"))
+		_, keysErr := ParseKeys(cmp.Or(shapes.Of(topic).Keys, "none"))
+		_, sizeErr := ParseSize(cmp.Or(shapes.Of(topic).Lognormal, "1"))
 		own := c.ofTopic(topic)
 		own.Topic = fmt.Sprint("number ", topic)
-		if err = cmp.Or(err, own.Workload.validate(), own.validateShapes(), own.validateCompaction()); err != nil {
+		err := cmp.Or(keysErr, sizeErr, own.Workload.validate(), own.validateShapes(), own.validateCompaction())
+		if err != nil {
 			return fmt.Errorf("%w (topic %d of topic-shapes)", err, topic)
 		}
 	}
@@ -142,6 +160,59 @@ func (w *Workload) sizesOfTopics() recordSizes {
 	})
 	all.buffer = max(int(mean), copiedBytesMax)
 	return all
+}
+
+// sizesOfTopic returns the sizes of one topic's records. It also reports whether the topic needs its own limit on
+// batches, because its shape has records that exceed the default limit.
+func (c *Config) sizesOfTopic(topic int) (sizes recordSizes, ownLimit bool) {
+	if c.Workload.TopicShapes == nil {
+		return c.sizes, false
+	}
+	own := c.Workload.ofTopic(topic)
+	sizes = own.recordSizes()
+	return sizes, sizes.batch > batchBytes
+}
+
+// batchLimits returns a function that gives the size of a topic's largest batch.
+func (c *Config) batchLimits() func(topic string) int32 {
+	own, shared := map[string]int{}, cmp.Or(c.BatchBytes, batchBytes)
+	for number, name := range c.TopicNames() {
+		if sizes, ownLimit := c.sizesOfTopic(number); ownLimit {
+			own[name] = sizes.batch
+		}
+	}
+	return func(topic string) int32 { return int32(cmp.Or(own[topic], shared)) }
+}
+
+// runsMin is the number of runs below which a topic's share of the records is largely chance.
+const runsMin = 10
+
+// runNotes returns a note for each way in which the runs of topic-shapes change the load.
+func (c *Config) runNotes() (notes []string) {
+	if c.Workload.TopicShapes == nil {
+		return nil
+	}
+	if !c.fitsSpread {
+		notes = append(notes, "sticky-bytes is ignored, because the runs of topic-shapes decide when a producer "+
+			"changes the partition")
+	}
+	records := cmp.Or(float64(c.Records), c.Rate*(c.Warmup+c.Duration).Seconds())
+	weights, total := c.Workload.Weights.Topics, 0.0
+	for _, weight := range weights {
+		total += weight
+	}
+	few := 0
+	for topic, weight := range weights {
+		run, expected := c.Workload.TopicShapes.Of(topic).Run, records*weight/total
+		if run > 1 && expected > 0 && expected < float64(runsMin*run) {
+			few++
+		}
+	}
+	if few > 0 {
+		notes = append(notes, fmt.Sprintf("%d of %d topics get fewer than %d runs of records, and may miss their "+
+			"shares: lengthen the load, or lower run in topic-shapes", few, len(weights), runsMin))
+	}
+	return notes
 }
 
 // routerOfTopics implements router for a workload whose topics have their own shapes. The router picks the partition

@@ -1,6 +1,7 @@
 package loadgen_test
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -26,7 +27,7 @@ topic-shapes:
 func (l *learnLab) readShaped(text string, cfg *loadgen.Config, given ...string) error {
 	l.must(os.WriteFile(l.out, []byte(text), 0o600))
 	cfg.Brokers, cfg.Topic, cfg.Create, cfg.Verify, cfg.ProbeDuration = l.cluster.ListenAddrs(), "own", true, true, -1
-	cfg.BufferedBytesMax = 1 << 20
+	cfg.BufferedBytesMax = cmp.Or(cfg.BufferedBytesMax, 1<<20)
 	_, err := loadgen.ReadWorkload(l.out, cfg, func(flag string) bool { return len(given) > 0 && flag == given[0] })
 	return errors.Join(err, cfg.Validate())
 }
@@ -85,6 +86,44 @@ func TestAFlagOverridesTopicShapes(t *testing.T) {
 	})
 }
 
+// The default max.message.bytes of one topic must not limit the batches of another topic.
+func TestTopicWithLargeRecords(t *testing.T) {
+	inLearnLab(t, func(l *learnLab) {
+		cfg := loadgen.Config{BufferedBytesMax: 8 << 20}
+		l.must(l.readShaped("rate: 10\nrecords: 8\nsize: 50\ntopic-weights: [1, 1]\n"+
+			"topic-shapes: {0: size=1500000 max.message.bytes=2000000}", &cfg))
+		l.near("the large records", l.kinds(cfg)["own-0 1500000 0 0"], 4, 0.25)
+	})
+}
+
+func TestTopicShapesAcceptWhatALoadAccepts(t *testing.T) {
+	inLearnLab(t, func(l *learnLab) {
+		l.must(l.readShaped(shapedWorkload, &loadgen.Config{Tombstones: 0.1}, "tombstones"))
+		keyless := loadgen.Config{Workload: loadgen.Workload{Keys: loadgen.Keys{Kind: "none"}}}
+		l.must(l.readShaped(strings.Replace(shapedWorkload, "cleanup.policy=compact", "", 1), &keyless, "keys"))
+		var cfg loadgen.Config
+		l.must(l.readShaped("rate: 1000\nrecords: 100\ntopic-weights: [1, 1]\n"+
+			"topic-shapes: {0: size=lognormal:500}", &cfg))
+		if kinds := l.kinds(cfg); len(kinds) < 20 {
+			l.Errorf("the records are %v, want many sizes", kinds)
+		}
+	})
+}
+
+func TestNotesAboutRuns(t *testing.T) {
+	inLearnLab(t, func(l *learnLab) {
+		cfg := loadgen.Config{Spread: 1000}
+		l.must(l.readShaped("rate: 1000\nrecords: 300\ntopic-weights: [1, 1]\ntopic-shapes: {0: run=1000}", &cfg))
+		r, err := loadgen.Run(l.Context(), cfg)
+		l.must(err)
+		for _, want := range []string{"sticky-bytes is ignored", "1 of 2 topics get fewer than 10 runs"} {
+			if !strings.Contains(fmt.Sprint(r.Detail.Notes), want) {
+				l.Errorf("the notes %q lack %q", r.Detail.Notes, want)
+			}
+		}
+	})
+}
+
 func TestInvalidTopicShapes(t *testing.T) {
 	inLearnLab(t, func(l *learnLab) {
 		for shapes, want := range map[string]string{
@@ -93,6 +132,7 @@ func TestInvalidTopicShapes(t *testing.T) {
 			"{0: sise=5}":                 "sise: unknown name",
 			"{0: size=5 size=6}":          "each name only once",
 			"{0: size=1GB}":               "want 1 to 16777216 bytes",
+			"{0: size=lognormal:x}":       "lognormal:MEAN",
 			"{0: run=0}":                  "want a whole number above 0",
 			"{1: keys=some}":              "(topic 1 of topic-shapes)",
 			"{0: tombstones=0.5}":         "records with keys",

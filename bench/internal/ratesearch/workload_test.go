@@ -59,6 +59,23 @@ func TestTrialsUseTheWorkload(t *testing.T) {
 	}
 }
 
+func TestAgentsGetNoCompactedTopic(t *testing.T) {
+	path := t.TempDir() + "/w.yaml"
+	writeFile(t, path, "{keys: uniform, topic-config: {cleanup.policy: compact}}")
+	for agents, want := range []string{"compact", "delete"} {
+		var cfg Config
+		if _, err := cfg.ReadWorkload(path, nil); err != nil {
+			t.Fatal(err)
+		}
+		var opt lab.Options
+		opt.Agents.Count = agents
+		cfg.fitAgents(&opt)
+		if got := cfg.shape.TopicConfigs["cleanup.policy"]; got != want {
+			t.Errorf("with %d agents the policy is %q, want %q", agents, got, want)
+		}
+	}
+}
+
 func TestSearchResumesOnlyWithTheSameSamples(t *testing.T) {
 	dir := t.TempDir()
 	writeFile(t, dir+"/w.yaml", "values-from: values\n")

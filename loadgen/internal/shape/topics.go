@@ -21,7 +21,8 @@ type Topic struct {
 	Partitions      int               `json:"partitions,omitempty"`
 	Configs         map[string]string `json:"configs,omitempty"`
 	Sizes           *Sizes            `json:"sizes,omitempty"`
-	Keys            string            `json:"keys,omitempty"` // the text of the setting keys
+	Lognormal       string            `json:"lognormal,omitempty"` // instead of Sizes: the text of the setting size
+	Keys            string            `json:"keys,omitempty"`      // the text of the setting keys
 	Compressibility *float64          `json:"compressibility,omitempty"`
 	HeaderBytes     *int              `json:"header_bytes,omitempty"`
 	Tombstones      *float64          `json:"tombstones,omitempty"`
@@ -72,7 +73,11 @@ func (t *Topic) set(name, text string) (err error) {
 	case "run":
 		t.Run, err = parseCount(text)
 	case "size":
-		t.Sizes, err = ParseSizes(text)
+		if strings.HasPrefix(text, "lognormal") {
+			t.Lognormal = text
+		} else {
+			t.Sizes, err = ParseSizes(text)
+		}
 	case "keys":
 		t.Keys = text
 	case "compressibility":
@@ -124,6 +129,7 @@ func (t *Topics) Without(drop func(name string) bool) (rest *Topics, dropped boo
 			len(topic.Configs) < configs,
 			clearIf(drop("partitions"), &topic.Partitions),
 			clearIf(drop("size"), &topic.Sizes),
+			clearIf(drop("size"), &topic.Lognormal),
 			clearIf(drop("keys"), &topic.Keys),
 			clearIf(drop("compressibility"), &topic.Compressibility),
 			clearIf(drop("header-bytes"), &topic.HeaderBytes),
