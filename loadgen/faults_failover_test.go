@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"os"
 	"strings"
 	"sync"
 	"syscall"
@@ -25,6 +26,7 @@ const (
 	serving brokerState = iota
 	frozen              // the broker accepts connections, and answers nothing
 	killed
+	cutOff // the network loses all packets of the broker
 )
 
 // failingCluster has three brokers that can fail. Broker 0 leads partitions 0 and 3.
@@ -59,7 +61,7 @@ func (c *failingCluster) set(broker int32, state brokerState) {
 	address := c.ListenAddrs()[broker]
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if state == killed || c.states[address] == frozen {
+	if state == killed || c.states[address] == frozen || c.states[address] == cutOff {
 		for _, conn := range c.conns[address] {
 			_ = conn.Close()
 		}
@@ -77,6 +79,9 @@ func (c *failingCluster) dial(ctx context.Context, network, address string) (net
 	if c.state(address) == killed {
 		return nil, &net.OpError{Op: "dial", Net: network, Err: syscall.ECONNREFUSED}
 	}
+	if c.state(address) == cutOff {
+		return nil, dialUnreachable(ctx, network)
+	}
 	conn, err := c.t.Net.DialContext(ctx, network, address)
 	if err != nil {
 		return nil, err
@@ -87,6 +92,17 @@ func (c *failingCluster) dial(ctx context.Context, network, address string) (net
 	return failingConn{conn, c, address}, nil
 }
 
+// dialUnreachable fails as Linux does after 3 s without an answer to ARP. A socket's deadline expires just before the
+// deadline of its context.
+func dialUnreachable(ctx context.Context, network string) error {
+	wait, cause := 3*time.Second, error(syscall.EHOSTUNREACH)
+	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) <= wait {
+		wait, cause = time.Until(deadline)-time.Microsecond, os.ErrDeadlineExceeded
+	}
+	sleep.For(ctx, wait)
+	return &net.OpError{Op: "dial", Net: network, Err: cause}
+}
+
 type failingConn struct {
 	net.Conn
 	cluster *failingCluster
@@ -94,7 +110,7 @@ type failingConn struct {
 }
 
 func (c failingConn) Write(p []byte) (int, error) {
-	if c.cluster.state(c.address) == frozen {
+	if state := c.cluster.state(c.address); state == frozen || state == cutOff {
 		return len(p), nil
 	}
 	return c.Conn.Write(p)
@@ -302,6 +318,19 @@ func TestSlowConsumersAreTheBottleneck(t *testing.T) {
 		cfg.Consumers, cfg.Client.ProcessingTime = 1, 40*time.Millisecond
 		if r := c.run(cfg); r.Saturated != loadgen.BottleneckConsumers {
 			t.Errorf("the bottleneck is %s", r.Saturated)
+		}
+	})
+}
+
+// The clients must not add the timeouts of new connections to the request's timeout.
+func TestCutOffLeader(t *testing.T) {
+	simtest.Run(t, func(t *simtest.T) {
+		c := newFailingCluster(t)
+		cfg := c.config(25*time.Second, c.failover(cutOff, 20*time.Second))
+		cfg.Producers = 6
+		f := c.run(cfg).Detail.Faults[0]
+		if !near(f.Outage, failoverTime, 250*time.Millisecond) || !near(f.ClientOutage, 10*time.Second, time.Second) {
+			t.Errorf("outage %v, for the clients %v", f.Outage, f.ClientOutage)
 		}
 	})
 }

@@ -7,6 +7,7 @@ import (
 	"os"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -68,6 +69,9 @@ func (g *guard) connect(ctx context.Context, network, address string) (net.Conn,
 	}
 	conn, err := g.dial(ctx, network, address)
 	if err != nil {
+		if ctx.Err() == nil && gotNoAnswer(err) {
+			g.markSilent(address)
+		}
 		return nil, err
 	}
 	c := &guardedConn{Conn: conn, guard: g, address: address}
@@ -92,7 +96,7 @@ func (g *guard) check(ctx context.Context, network, address string) error {
 	wait := min(max(time.Since(s.since)/checkShare, checkMin), g.timeout)
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
-	stillSilent := g.ask(ctx, network, address) != nil && ctx.Err() != nil
+	stillSilent := gotNoAnswer(g.ask(ctx, network, address))
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if stillSilent {
@@ -101,6 +105,11 @@ func (g *guard) check(ctx context.Context, network, address string) error {
 	}
 	delete(g.silent, address)
 	return nil
+}
+
+// gotNoAnswer reports whether an error means that the broker's host has not answered, not even with a refusal.
+func gotNoAnswer(err error) bool {
+	return isTimeout(err) || errors.Is(err, syscall.EHOSTUNREACH) || errors.Is(err, syscall.ENETUNREACH)
 }
 
 // ask waits for the first byte of a response on a connection of its own.
@@ -118,13 +127,20 @@ func (g *guard) ask(ctx context.Context, network, address string) error {
 	return err
 }
 
-// giveUp marks an address as silent, and ends the waits of all its connections.
-func (g *guard) giveUp(address string) {
-	var conns []*guardedConn
+// markSilent makes new connections to an address wait for a check.
+func (g *guard) markSilent(address string) {
 	g.mu.Lock()
+	defer g.mu.Unlock()
 	if _, silent := g.silent[address]; !silent {
 		g.silent[address] = silence{since: time.Now()}
 	}
+}
+
+// giveUp marks an address as silent, and ends the waits of all its connections.
+func (g *guard) giveUp(address string) {
+	g.markSilent(address)
+	var conns []*guardedConn
+	g.mu.Lock()
 	for c := range g.open {
 		if c.address == address {
 			conns = append(conns, c)
