@@ -88,7 +88,7 @@ func (w *workload) calibrate(generate Generator) error {
 	if err != nil {
 		return err
 	}
-	if c.form(0) < batchRecords*0.98 {
+	if c.form(0) < batchRecords*0.92 { // a smaller gain is not worth a linger
 		// The search is over the logarithm of the linger, which is rounded to two digits.
 		at := func(x float64) time.Duration { return time.Duration(round(math.Pow(1e5, x-1)*float64(lingerMax), 2)) }
 		w.linger = at(bisect(10, func(x float64) float64 { return c.form(at(x)) - batchRecords }))
