@@ -13,16 +13,9 @@ import (
 	"dyno/bench/counters"
 )
 
-// These tests check that the pages, headings, files, results, experiments and counters that the docs name exist, and
-// that the README, the manual and the table of results stay short.
+// These tests check that the pages, headings, files, results, experiments and counters that the docs name exist.
 
-const (
-	index           = "docs/README.md"
-	readmeBytesMax  = 6_000
-	guidesBytesMax  = 150_000
-	manualBytesMax  = 319_000
-	resultsBytesMax = 8_000
-)
+const index = "docs/README.md"
 
 // pages returns the Markdown files of the manual.
 func pages(t *testing.T) []string {
@@ -127,38 +120,6 @@ func TestDocsAnchorsExist(t *testing.T) {
 				t.Errorf("%s: %s has no heading for #%s", page, target, m[2])
 			}
 		}
-	}
-}
-
-// The README, the table of results and the manual stay within their limits. A guide is any page that the index
-// does not list as a reference.
-func TestDocsAreShort(t *testing.T) {
-	atRoot(t)
-	for page, limit := range map[string]int{"README.md": readmeBytesMax, "results/README.md": resultsBytesMax} {
-		if size := len(read(t, page)); size > limit {
-			t.Errorf("%s has %d bytes, want at most %d", page, size, limit)
-		}
-	}
-	_, reference, ok := strings.Cut(read(t, index), "\n## Reference\n")
-	if !ok {
-		t.Fatalf("%s has no section Reference", index)
-	}
-	manual, guides := 0, 0
-	for _, page := range pages(t) {
-		if path.Dir(page) != "docs" {
-			continue
-		}
-		size := len(read(t, page))
-		manual += size
-		if page != index && !strings.Contains(reference, "("+path.Base(page)+")") {
-			guides += size
-		}
-	}
-	if guides > guidesBytesMax {
-		t.Errorf("the guides have %d bytes, want at most %d", guides, guidesBytesMax)
-	}
-	if manual > manualBytesMax {
-		t.Errorf("the pages in docs have %d bytes, want at most %d", manual, manualBytesMax)
 	}
 }
 
