@@ -18,7 +18,7 @@ import (
 func TestAgeWithoutKafka(t *testing.T) {
 	t.Setenv("KAFKA_HOME", "")
 	cfg := lab.ExperimentConfig{Duration: 2 * time.Hour}
-	e := plan("age", cfg)
+	e := Plan("age", cfg)
 	err := prepareAge(&e, nil, cfg)
 	if err != nil || len(e.Cells) != 1 || len(e.Targets) != 5 || !strings.Contains(e.LeftOut[0], "KAFKA_HOME") {
 		t.Errorf("%v: %d configurations and %d targets remain; %q", err, len(e.Cells), len(e.Targets), e.LeftOut)

@@ -54,7 +54,7 @@ func TestAnswers(t *testing.T) {
 		{"raft-version", map[string][]float64{"64KiB/v3.6 propose": {500}, "64KiB/v3.7 propose": {15_000}},
 			"time of v3.7 relative to v3.6: proposal of 64KiB 30.00x"},
 	} {
-		if text, _ := plan(c.name, lab.ExperimentConfig{}).Answer(measured(c.values)); text != c.says {
+		if text, _ := Plan(c.name, lab.ExperimentConfig{}).Answer(measured(c.values)); text != c.says {
 			t.Errorf("%s: %q", c.name, text)
 		}
 	}
@@ -68,7 +68,7 @@ func TestMemoryOfAReplica(t *testing.T) {
 		run := measured(map[string][]float64{arms[0] + " rss": {30e6, 20e6, 10e6}, arms[1] + " rss": {30e6, 20e6, 10e6},
 			arms[2] + " rss": {40e6, 40e6, 40e6}})
 		run.Arm(arms[0]).Repetitions[2].Status = record.Invalid
-		plan(name, lab.ExperimentConfig{}).Derive(run)
+		Plan(name, lab.ExperimentConfig{}).Derive(run)
 		if few, many := run.Arm(arms[1]).Values("rss_per_replica"),
 			run.Arm(arms[2]).Values("rss_per_replica"); len(few) > 0 || !slices.Equal(many, []float64{10e3, 20e3}) {
 			t.Errorf("%s: bytes of a replica: %v and %v", name, few, many)
@@ -106,7 +106,7 @@ func TestWithinALimit(t *testing.T) {
 
 // A sweep cell is invalid if the system's maximum rate is unknown.
 func TestNoShareOfAnUnknownMaximum(t *testing.T) {
-	e := plan("latency-throughput", lab.ExperimentConfig{})
+	e := Plan("latency-throughput", lab.ExperimentConfig{})
 	for _, arm := range []string{"dyno/50", "nats/50"} {
 		b := labtest.BareEnvironment()
 		b.Earlier = func(string, string) (float64, bool) { return 0, false }
@@ -119,7 +119,7 @@ func TestNoShareOfAnUnknownMaximum(t *testing.T) {
 
 // Producer errors are recorded as a value. A lost record or a stalled partition fails the repetition.
 func TestJudgeOfAnOutage(t *testing.T) {
-	units := record.Run{Units: plan("recovery", lab.ExperimentConfig{}).Units}
+	units := record.Run{Units: Plan("recovery", lab.ExperimentConfig{}).Units}
 	for name, c := range map[string]struct {
 		change func(*lab.LoadResult)
 		before string // status of the repetition

@@ -39,8 +39,8 @@ var experiments = map[string]definition{
 	"sustained": sustained, "transactions": transactions, "transport": transport,
 }
 
-// plan builds the named experiment and fills in the fields that all experiments share.
-func plan(name string, cfg lab.ExperimentConfig) lab.Experiment {
+// Plan builds the named experiment and fills in the fields that all experiments share.
+func Plan(name string, cfg lab.ExperimentConfig) lab.Experiment {
 	k := experiments[name]
 	e := k.build(cfg)
 	e.Name, e.Question, e.Expectation = name, k.question, k.expectation
@@ -80,7 +80,7 @@ func Run(ctx context.Context, name string, opt lab.Options, cfg lab.ExperimentCo
 			lab.RepetitionsMax)
 	}
 	cfg.Seed = cmp.Or(cfg.Seed, 1)
-	e := plan(name, cfg)
+	e := Plan(name, cfg)
 	if prepare := experiments[name].prepare; prepare != nil {
 		if err := prepare(&e, &opt, cfg); err != nil {
 			return nil, err

@@ -217,7 +217,7 @@ func TestAnotherDynoIsNotMixedIn(t *testing.T) {
 		{"acks", "power", "old/dyno", "bin/dyno", "", process.ErrUsage}, // No selected configuration would use --dyno.
 		{"idle", "", "old/dyno", "bin/dyno", "", nil},
 	} {
-		e := plan(c.name, lab.ExperimentConfig{Quick: true})
+		e := Plan(c.name, lab.ExperimentConfig{Quick: true})
 		if c.only != "" {
 			if err := e.Restrict([]string{c.only}); err != nil {
 				t.Fatal(err)
@@ -231,7 +231,7 @@ func TestAnotherDynoIsNotMixedIn(t *testing.T) {
 
 // A configuration that is compared with a loop that syncs each write must sync as often.
 func TestSharedSyncsMakeARepetitionInvalid(t *testing.T) {
-	e := plan("fsync", lab.ExperimentConfig{})
+	e := Plan("fsync", lab.ExperimentConfig{})
 	for _, c := range []struct {
 		arm    string
 		shared float64
@@ -254,7 +254,7 @@ func TestSharedSyncsMakeARepetitionInvalid(t *testing.T) {
 // bytes counted here, and several times as long for dyno's log.
 func TestFullExperimentWritesABoundedAmount(t *testing.T) {
 	var written int64
-	for _, c := range plan("fsync", lab.ExperimentConfig{}).Cells {
+	for _, c := range Plan("fsync", lab.ExperimentConfig{}).Cells {
 		for _, task := range c.Jobs("", 1) {
 			if spec, ok := task.Spec.(cell.RawSpec); ok {
 				written += int64(c.Repetitions) * spec.TotalBytes

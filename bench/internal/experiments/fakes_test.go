@@ -46,11 +46,11 @@ func measuredOnce(t *testing.T, run *record.Run, values map[string]string) {
 func TestLongExperimentsOnFakes(t *testing.T) {
 	labtest.Long(t)
 	addExperiment(t, "fakes", func(cfg lab.ExperimentConfig) lab.Experiment {
-		e := plan("rwlock", cfg) // rwlock has the units of all four cells.
+		e := Plan("rwlock", cfg) // rwlock has the units of all four cells.
 		e.Cells, e.Targets = nil, nil
 		for _, c := range [][2]string{{"replication", "closed/nats-always"}, {"transport", "closed/grpc-tls"},
 			{"batching", "headline/E-timer"}, {"rwlock", "map/xsync-4"}} {
-			from := plan(c[0], cfg)
+			from := Plan(c[0], cfg)
 			e.Cells = append(e.Cells, from.Cells[armAt(t, from, c[1])])
 		}
 		return e

@@ -32,7 +32,7 @@ func TestFaultsLeaveOut(t *testing.T) {
 		{only: "kill/dyno", with: "earlier", kafka: noKafka, root: noRoot, runs: "kill/dyno"},
 	} {
 		cfg := lab.ExperimentConfig{Only: strings.Fields(c.only), With: strings.Fields(c.with)}
-		e := plan("faults", cfg)
+		e := Plan("faults", cfg)
 		all := len(e.Cells)
 		if err := leaveOutFaults(&e, cfg, c.kafka, c.root, c.root); err != nil {
 			if !errors.Is(err, process.ErrUsage) || err.Error() != c.says {

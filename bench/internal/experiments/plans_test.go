@@ -98,7 +98,7 @@ replication: throughput of closed/dyno-1-partition >= 2 of closed/nats-always-1-
 replication: fsyncs of partitions/rate-1000 <= 1.2 of partitions/rate-8
 replication: throughput of partitions/rate-1000 >= 0.8 of partitions/rate-8
 replication: throughput of partitions/saturate-1000 >= 0.8 of partitions/saturate-8
-sustained: throughput of three-nodes/dyno >= 1.5 of three-nodes/kafka
+sustained: throughput of three-nodes/dyno >= 3 of three-nodes/kafka
 sustained: last_of_first of three-nodes/dyno >= 0.9 of three-nodes/dyno
 sustained: disk_traffic of three-nodes/dyno <= 1.15
 sustained: growing_written of three-nodes/dyno <= 1.15
@@ -115,7 +115,7 @@ sustained: write_amplification of growing/dyno <= 1.15
 sustained: broker_cores of low-rate/dyno <= 0.7 of low-rate/kafka
 sustained: drain_rate of cold-backlog/dyno >= 1 of cold-backlog/kafka
 sustained: response_p99 of cold-backlog/dyno <= 1 of cold-backlog/kafka
-sustained: throughput of four-consumers/dyno >= 0.9 of four-consumers/kafka
+sustained: throughput of four-consumers/dyno >= 1.1 of four-consumers/kafka
 sustained: backlog_reads of four-consumers/dyno <= 1.25
 sustained: throughput of default-producer/dyno >= 2.5 of default-producer/kafka
 sustained: write_amplification of default-producer/dyno <= 1.15
@@ -149,7 +149,7 @@ transport: throughput of closed/tcp-tls >= 1 of closed/grpc-tls
 func TestExperimentsAskWhatWasPromised(t *testing.T) {
 	text := "\n"
 	for _, name := range Experiments() {
-		e, quick := plan(name, lab.ExperimentConfig{Seed: 7}), plan(name, lab.ExperimentConfig{Quick: true})
+		e, quick := Plan(name, lab.ExperimentConfig{Seed: 7}), Plan(name, lab.ExperimentConfig{Quick: true})
 		if got := [3]int{len(e.Cells), len(quick.Cells), len(e.Targets)}; got != sizes[name] {
 			t.Errorf("%s: %d cells, quick cells and targets, want %d", name, got, sizes[name])
 		}
@@ -173,7 +173,7 @@ func TestExperimentsAskWhatWasPromised(t *testing.T) {
 	if text != wantTargets {
 		t.Errorf("the targets changed:%s", text)
 	}
-	if kills := plan("recovery", lab.ExperimentConfig{}).Targets[0].Name; !strings.Contains(kills, "killed 54 times") {
+	if kills := Plan("recovery", lab.ExperimentConfig{}).Targets[0].Name; !strings.Contains(kills, "killed 54 times") {
 		t.Errorf("want 54 kills: %s", kills)
 	}
 }
@@ -188,7 +188,7 @@ func TestExperimentsCompareLikeWithLike(t *testing.T) {
 	run.Verdict = record.Verdict{Result: record.OK, Text: "none"}
 	for _, name := range Experiments() {
 		for _, cfg := range []lab.ExperimentConfig{{Seed: 7}, {Seed: 7, Repetitions: 12}, {Seed: 7, Quick: true}} {
-			e := plan(name, cfg)
+			e := Plan(name, cfg)
 			run.Question, run.Expectation, run.Units, run.Arms = e.Question, e.Expectation, e.Units, nil
 			same := map[string]string{} // configuration names, keyed by their parameters
 			for _, c := range e.Cells {
@@ -241,7 +241,7 @@ func armAt(t *testing.T, e lab.Experiment, arm string) int {
 // Cells that other cells depend on run first.
 func TestOrderInterleavesComparedArms(t *testing.T) {
 	for _, name := range Experiments() {
-		e := plan(name, lab.ExperimentConfig{Seed: 7})
+		e := Plan(name, lab.ExperimentConfig{Seed: 7})
 		order := e.Order(7)
 		if !reflect.DeepEqual(order, e.Order(7)) || reflect.DeepEqual(order, e.Order(8)) {
 			t.Errorf("%s: the seed does not determine the order", name)

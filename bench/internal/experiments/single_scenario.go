@@ -24,7 +24,7 @@ func FindScenario(s lab.Scenario, duration time.Duration, opt *lab.Options) (*la
 	if s.Only != "" {
 		cfg.Only = strings.Split(s.Only, ",")
 	}
-	e := plan(s.Experiment, cfg)
+	e := Plan(s.Experiment, cfg)
 	if err := e.Select(cfg); err != nil {
 		return nil, err
 	}

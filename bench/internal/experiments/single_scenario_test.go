@@ -55,7 +55,7 @@ func TestScenarioChecksItsDisk(t *testing.T) {
 // A comparison calls Cell.Measure, and judges one of the experiment's figures.
 func TestConfigurationsOfDynoCanBeScenarios(t *testing.T) {
 	for _, name := range Experiments() {
-		e := plan(name, lab.ExperimentConfig{})
+		e := Plan(name, lab.ExperimentConfig{})
 		for _, c := range e.Cells {
 			if c.NeedsDyno && c.Measure == nil {
 				t.Errorf("%s: %s starts brokers, but has no function Measure", name, c.Arm)
@@ -63,7 +63,7 @@ func TestConfigurationsOfDynoCanBeScenarios(t *testing.T) {
 		}
 	}
 	for name, figure := range map[string]string{"disk": "response_p99", "sustained": "write_amplification"} {
-		e := plan(name, lab.ExperimentConfig{})
+		e := Plan(name, lab.ExperimentConfig{})
 		if u, err := benchmark.FigureOf(&e, figure); err != nil || u.Better != "lower" {
 			t.Errorf("%s: %s is %+v (%v), want a figure that is better if it is lower", name, figure, u, err)
 		}

@@ -38,7 +38,7 @@ func TestMakeClaims(t *testing.T) {
 
 // publishFixedRates runs an experiment whose configurations report 1,000, 2,000, ... records/s, and returns its output.
 func publishFixedRates(t *testing.T, name string, cfg lab.ExperimentConfig) string {
-	e := plan(name, cfg)
+	e := Plan(name, cfg)
 	if err := e.Select(cfg); err != nil || len(e.Targets) != sizes[name][2] {
 		t.Fatalf("%s: want all targets, got %d and %v", name, len(e.Targets), err)
 	}

@@ -80,7 +80,7 @@ func eightPartitions(nodes int) scenario.Setup {
 // halfway through the run. Their log segments are kept as large as possible, because Kafka syncs each segment that it
 // closes.
 var comparisons = []comparison{
-	{"three-nodes", "3 nodes, 8 partitions", eightPartitions(3), longRow, clients, 1.5},
+	{"three-nodes", "3 nodes, 8 partitions", eightPartitions(3), longRow, clients, 3},
 	{"one-node", "1 node, 8 partitions", eightPartitions(1), longRow, clients, 1.5},
 	{"partitions", "1 node, 1,000 keyed partitions", scenario.Setup{Nodes: 1, Partitions: scenario.ManyPartitions,
 		RecordBytes: conclusion.Kib, Keyed: true, BudgetBytes: gib, SegmentBytes: 4 * conclusion.Mib},

@@ -69,7 +69,7 @@ var everydayRows = []everydayRow{
 			{name: "producer's p99 vs. Kafka", measure: "response_p99", most: 1}}},
 	// Reading the backlog once costs more than its payload, because the disk reads whole pages.
 	{name: "four-consumers", title: "four consumers of one backlog", load: scenario.Everyday.FanOut, consumers: 4,
-		targets: []everydayTarget{faster(0.9), {name: "disk reads per byte", measure: "backlog_reads", bound: 1.25}}},
+		targets: []everydayTarget{faster(1.1), {name: "disk reads per byte", measure: "backlog_reads", bound: 1.25}}},
 	{name: "end-to-end", title: "10 keyed producers and 2 consumers at 5,000 records/s", load: scenario.Everyday.Paced,
 		partitions: 100, keyed: true, client: scenario.Client{Producers: 10, Linger: javaDefaults.Linger},
 		rate: 5000, consumers: 2},

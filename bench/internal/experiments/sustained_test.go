@@ -23,7 +23,7 @@ import (
 
 // Every row fits into 50 GB and retains three WAL budgets, and Kafka and dyno get the same topic settings.
 func TestSustainedRowsAreFairAndFit(t *testing.T) {
-	e := plan("sustained", lab.ExperimentConfig{})
+	e := Plan("sustained", lab.ExperimentConfig{})
 	for _, c := range e.Cells {
 		number := func(key string) int64 { n, _ := strconv.ParseInt(c.Params[key], 10, 64); return n }
 		if c.DiskNeed <= 0 || c.DiskNeed > 50*gb {
