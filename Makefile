@@ -90,6 +90,11 @@ experiments: build build-peers ## smoke-test every experiment (--quick); ARGS=--
 	$(if $(KAFKA_HOME),$(DYNO) experiment transactions $(QUICK) --plain-progress $(ARGS))
 	$(if $(KAFKA_HOME),$(DYNO) experiment compaction $(QUICK) --plain-progress $(ARGS))
 
+.PHONY: scoreboard
+scoreboard: build build-peers ## measure 20 figures beside Kafka and the floor, and write their pages; 2 hours, root and KAFKA_HOME; ARGS=--quick
+	$(GO) build -o bin/scoreboard ./bench/scoreboard
+	bin/scoreboard $(ARGS)
+
 .PHONY: report
 report: build ## list the results, or regenerate the report of DIR=results/…
 	$(DYNO) report $(DIR) $(ARGS)

@@ -1,0 +1,120 @@
+package main
+
+import (
+	"fmt"
+	"slices"
+
+	"dyno/bench/internal/conclusion"
+	"dyno/bench/record"
+	"dyno/bench/stats"
+)
+
+// board is a complete scoreboard, whose parts ran on one commit and one kind of machine.
+type board struct {
+	runs map[string]*record.Run // by the name of the part
+	rows []row
+}
+
+// row is a figure with its measurements.
+type row struct {
+	figure
+	run         *record.Run
+	unit        record.Unit
+	dynoValues  []float64
+	otherValues []float64
+	ratios      []float64      // dyno's value divided by the rival's value, for each pair of repetitions
+	target      *record.Target // nil if the experiment has no target for the figure
+}
+
+// readBoard reads the result of each part from its directory.
+func readBoard(dirs map[string]string) (*board, error) {
+	b := &board{runs: map[string]*record.Run{}}
+	for _, p := range parts {
+		run, err := record.Open(dirs[p.name])
+		if err != nil {
+			return nil, fmt.Errorf("read part %s: %w", p.name, err)
+		}
+		b.runs[p.name] = run
+		if err := checkRun(run, b.first()); err != nil {
+			return nil, fmt.Errorf("part %s: %w", p.name, err)
+		}
+	}
+	for _, f := range figures {
+		r, err := readRow(f, b.runs[f.part])
+		if err != nil {
+			return nil, fmt.Errorf("part %s: %w", f.part, err)
+		}
+		b.rows = append(b.rows, r)
+	}
+	return b, nil
+}
+
+func (b *board) first() *record.Run { return b.runs[parts[0].name] }
+
+// checkRun returns an error if a run may not stand beside the first run of the scoreboard.
+func checkRun(run, first *record.Run) error {
+	if run.Commit != first.Commit {
+		return fmt.Errorf("it measured commit %.10s, and the first part measured %.10s", run.Commit.Hash,
+			first.Commit.Hash)
+	}
+	if machineOf(run) != machineOf(first) {
+		return fmt.Errorf("it ran on %+v, and the first part ran on %+v", machineOf(run), machineOf(first))
+	}
+	for _, arm := range run.Arms {
+		for _, rep := range arm.Repetitions {
+			if rep.Status == record.Failed {
+				return fmt.Errorf("%s violated a guarantee: %s", arm.Name, rep.Problem)
+			}
+		}
+	}
+	return nil
+}
+
+// machineOf returns the facts of a run's machine, without the limits that the run gave its disks.
+func machineOf(run *record.Run) record.Facts {
+	facts := run.Environment.Facts
+	facts.Disk = ""
+	return facts
+}
+
+func readRow(f figure, run *record.Run) (r row, err error) {
+	r = row{figure: f, run: run}
+	r.unit, _ = run.Unit(f.measure)
+	r.dynoValues, err = valuesOf(run, f.dyno, f.measure)
+	if err != nil {
+		return r, err
+	}
+	i := slices.IndexFunc(run.Verdict.Targets, func(t record.Target) bool {
+		return t.Arm == f.dyno && t.Measure == f.measure
+	})
+	if i >= 0 {
+		r.target = &run.Verdict.Targets[i]
+	}
+	if f.other == "" {
+		return r, nil
+	}
+	r.otherValues, err = valuesOf(run, f.other, f.measure)
+	r.ratios = stats.Ratios(conclusion.Pairs(run.Arm(f.dyno), run.Arm(f.other), f.measure))
+	return r, err
+}
+
+func valuesOf(run *record.Run, name, measure string) ([]float64, error) {
+	arm := run.Arm(name)
+	if arm == nil || len(arm.Values(measure)) == 0 {
+		return nil, fmt.Errorf("%s has no valid measurement of %s", name, measure)
+	}
+	return arm.Values(measure), nil
+}
+
+// advantage converts a ratio to the factor by which dyno is better than its rival.
+func (r row) advantage(ratio float64) float64 {
+	if r.unit.Better == "lower" {
+		return 1 / ratio
+	}
+	return ratio
+}
+
+// losesToKafka reports whether Kafka is better in the median pair of repetitions.
+func (r row) losesToKafka() bool {
+	return r.rival == kafka && len(r.ratios) > 0 && r.advantage(stats.Median(r.ratios)) < 1
+}

@@ -1,0 +1,118 @@
+package main
+
+// part is one run of `dyno experiment`. Its result supplies some figures of the scoreboard.
+type part struct {
+	name       string
+	experiment string
+	only       string
+	flags      []string
+	fullFlags  []string // flags that a quick run omits
+	minutes    int      // the approximate duration on two cores
+	setting    string   // what a reader must know about the run
+}
+
+// parts take at most minutesMax together.
+var parts = []part{
+	{name: "everyday", experiment: "sustained", minutes: 38,
+		only:      "default-producer,end-to-end,cold-backlog,four-consumers,low-rate",
+		fullFlags: []string{"--duration", "30s"},
+		setting:   "Three brokers on a fast disk, past dyno's WAL budget. The topics grow, and a window has 30 s."},
+	{name: "retention", experiment: "sustained", only: "producers,restart/4GB", minutes: 10,
+		setting: "Three brokers whose retention deletes records, and the restart of one broker with a cold page cache."},
+	{name: "floor", experiment: "floor", fullFlags: []string{"--repetitions", "6"}, minutes: 8,
+		setting: "The floor is the simplest program that syncs three copies of each batch."},
+	{name: "disk", experiment: "disk", flags: []string{"--disk", "20MB/s,3000iops,queue"}, minutes: 7,
+		only:    "ingest-1/dyno-75,ingest-1/kafka-75,cold-1/dyno-unsorted-1-in-10,cold-1/kafka-1-in-10",
+		setting: "One broker on an emulated disk with 20 MB/s. The cold read follows the write at once."},
+	{name: "faults", experiment: "faults", only: "kill,freeze", minutes: 14,
+		setting: "Three brokers on emulated cloud disks. Kafka's outage is mostly its default session timeout."},
+	{name: "age", experiment: "age", fullFlags: []string{"--duration", "10m"}, minutes: 23,
+		setting: "Ten minutes of mixed load with restarts. dyno's nodes have 512 MiB, and Kafka's have no limit."},
+}
+
+const (
+	minutesMax = 120
+	figuresMax = 20
+)
+
+// rival is the system that a figure compares dyno with.
+type rival string
+
+const (
+	kafka rival = "Kafka"
+	floor rival = "the floor"
+)
+
+// figure is one row of the scoreboard. Its target is the one that the experiment stored with its result, so a later
+// change of the experiment cannot change the verdict.
+type figure struct {
+	area     string
+	title    string
+	part     string
+	measure  string
+	dyno     string // the configuration of dyno
+	other    string // the configuration of the rival; empty if only dyno is measured
+	rival    rival
+	headline bool // the README shows the figure too
+}
+
+// besideKafka returns a figure of a scenario whose configurations are named after their systems.
+func besideKafka(area, title, part, scenario, measure string) figure {
+	return figure{area: area, title: title, part: part, measure: measure, dyno: scenario + "/dyno",
+		other: scenario + "/kafka", rival: kafka}
+}
+
+func besideFloor(area, title, scenario, measure string) figure {
+	return figure{area: area, title: title, part: "floor", measure: measure, dyno: scenario + "/dyno",
+		other: scenario + "/floor", rival: floor}
+}
+
+func onSlowDisk(title, measure, dyno, other string) figure {
+	return figure{area: "limited disk", title: title, part: "disk", measure: measure, dyno: dyno, other: other,
+		rival: kafka}
+}
+
+func headline(f figure) figure {
+	f.headline = true
+	return f
+}
+
+// figures include the loads with which dyno does worst.
+var figures = []figure{
+	headline(besideKafka("produce", "Kafka's producer benchmark, 1 KiB: rate", "everyday", "default-producer",
+		"throughput")),
+	besideKafka("produce", "Kafka's producer benchmark: memory of the brokers", "everyday", "default-producer",
+		"broker_rss"),
+	headline(besideKafka("produce", "50 keyed producers, with retention: rate", "retention", "producers",
+		"throughput")),
+	besideFloor("produce", "saturation: rate", "full", "throughput"),
+	besideKafka("produce", "5,000 keyed records/s: end-to-end p99", "everyday", "end-to-end", "e2e_p99"),
+
+	besideKafka("consume", "a backlog from the disk: rate", "everyday", "cold-backlog", "drain_rate"),
+	headline(besideKafka("consume", "four consumers of a cached backlog: rate", "everyday", "four-consumers",
+		"throughput")),
+
+	headline(besideKafka("light load", "200 records/s: p99", "everyday", "low-rate", "response_p99")),
+	besideKafka("light load", "200 records/s: CPU of the brokers", "everyday", "low-rate", "broker_cores"),
+	headline(besideKafka("light load", "200 records/s: bytes written per byte and replica", "everyday", "low-rate",
+		"write_amplification")),
+	besideFloor("light load", "500 records/s: CPU time per record", "light", "broker_cpu"),
+
+	headline(onSlowDisk("15 MB/s on a disk of 20 MB/s: p99", "response_p99", "ingest-1/dyno-75",
+		"ingest-1/kafka-75")),
+	headline(onSlowDisk("15 MB/s on a disk of 20 MB/s: p50", "response_p50", "ingest-1/dyno-75",
+		"ingest-1/kafka-75")),
+	headline(onSlowDisk("a cold read of 10 of 100 partitions, right after the write: rate", "drain_rate",
+		"cold-1/dyno-unsorted-1-in-10", "cold-1/kafka-1-in-10")),
+
+	headline(besideKafka("faults", "a leader is killed: outage", "faults", "kill", "outage")),
+	besideKafka("faults", "a leader freezes: outage, with a request timeout of 2 s", "faults", "freeze", "outage"),
+
+	besideKafka("restart", "a killed broker restarts: time until it is in sync", "faults", "kill", "recovery"),
+	{area: "restart", title: "a broker with 4 GB restarts: time until it serves", part: "retention",
+		measure: "restart", dyno: "restart/4GB"},
+
+	besideKafka("age", "mixed load: memory of the largest broker", "age", "mixed", "largest_rss"),
+	besideKafka("age", "mixed load: memory in the last third, divided by the middle third", "age", "mixed",
+		"largest_rss_growth"),
+}

@@ -1,0 +1,158 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+
+	"dyno/bench/record"
+)
+
+// These paths are relative to the root of the checkout. Git ignores workDir, so the results of finished parts do not
+// change the commit that a resumed run is built from.
+const (
+	workDir     = "results/local/scoreboard"
+	recordedDir = "results/scoreboard"
+)
+
+// measurement runs the parts of the scoreboard on one commit.
+type measurement struct {
+	root   string
+	dyno   string
+	commit record.Commit
+	quick  bool
+	out    io.Writer
+	// experiment runs `dyno experiment` with the arguments.
+	experiment func(ctx context.Context, args []string) error
+}
+
+// run measures the parts that have no result yet, and then publishes the scoreboard.
+func (m *measurement) run(ctx context.Context) error {
+	if !m.quick && !m.commit.Exact() {
+		return fmt.Errorf("%s was not built from a clean commit: commit your changes, or pass ARGS=--quick", m.dyno)
+	}
+	work := filepath.Join(m.root, workDir, m.commit.Hash)
+	if m.quick {
+		work = filepath.Join(m.root, workDir, "quick")
+		if err := os.RemoveAll(work); err != nil {
+			return err
+		}
+	}
+	results := map[string]string{}
+	for i, p := range parts {
+		dir, err := m.measurePart(ctx, i, filepath.Join(work, p.name))
+		if err != nil {
+			return fmt.Errorf("measure part %s: %w", p.name, err)
+		}
+		results[p.name] = dir
+	}
+	b, err := readBoard(results)
+	if err != nil {
+		return fmt.Errorf("%w; to measure a part again, delete its directory in %s", err, work)
+	}
+	fmt.Fprint(m.out, "\n", b.fullTable())
+	if m.quick {
+		fmt.Fprintln(m.out, "\nThis was a quick run, whose figures mean nothing. No page has changed.")
+		return nil
+	}
+	if err := m.keep(results); err != nil {
+		return fmt.Errorf("copy the results to %s: %w", recordedDir, err)
+	}
+	if err := writePages(m.root); err != nil {
+		return err
+	}
+	fmt.Fprintf(m.out, "\nWrote %s, %s and %s. Check the README's first sentence, and commit them.\n", recordedDir,
+		resultsPage, readme)
+	return nil
+}
+
+// measurePart returns the directory of the result of parts[i] below dir. It runs the part if there is no result.
+func (m *measurement) measurePart(ctx context.Context, i int, dir string) (string, error) {
+	p := parts[i]
+	result, err := findResult(dir)
+	if err != nil {
+		return "", err
+	}
+	label := fmt.Sprintf("== part %d of %d, %s:", i+1, len(parts), p.name)
+	switch {
+	case result != "":
+		fmt.Fprintln(m.out, label, "already measured")
+		return result, nil
+	case m.quick:
+		fmt.Fprintln(m.out, label, "a quick run")
+	default:
+		fmt.Fprintf(m.out, "%s about %d minutes, of %d that are left\n", label, p.minutes, minutesOf(parts[i:]))
+	}
+	if err := m.experiment(ctx, p.arguments(dir, m.quick)); err != nil {
+		return "", fmt.Errorf("%w; the same command resumes here", err)
+	}
+	result, err = findResult(dir)
+	if err == nil && result == "" {
+		return "", errors.New("the experiment wrote no result")
+	}
+	return result, err
+}
+
+// findResult returns the directory of the newest result below dir, or "" if there is none.
+func findResult(dir string) (string, error) {
+	entries, err := record.List(dir)
+	if err != nil || len(entries) == 0 {
+		return "", err
+	}
+	newest := entries[len(entries)-1]
+	return newest.Path, newest.Err
+}
+
+func minutesOf(list []part) (sum int) {
+	for _, p := range list {
+		sum += p.minutes
+	}
+	return sum
+}
+
+// selection returns the arguments of `dyno experiment` that say what the part measures.
+func (p part) selection(quick bool) []string {
+	args := append([]string{p.experiment}, p.flags...)
+	if p.only != "" {
+		args = append(args, "--only", p.only)
+	}
+	if quick {
+		return append(args, "--quick")
+	}
+	return append(args, p.fullFlags...)
+}
+
+// arguments returns all arguments of `dyno experiment` for a run that writes its result below dir.
+func (p part) arguments(dir string, quick bool) []string {
+	args := append(p.selection(quick), "--results", dir, "--plain-progress")
+	if !quick {
+		args = append(args, "--record")
+	}
+	return args
+}
+
+// runDyno runs an experiment. If ctx is cancelled, it waits until the experiment has stopped its brokers.
+func (m *measurement) runDyno(ctx context.Context, args []string) error {
+	cmd := exec.CommandContext(ctx, m.dyno, append([]string{"experiment"}, args...)...)
+	cmd.Stdout, cmd.Stderr = m.out, os.Stderr
+	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
+	return cmd.Run()
+}
+
+// keep replaces the recorded scoreboard with the results of the parts.
+func (m *measurement) keep(results map[string]string) error {
+	recorded := filepath.Join(m.root, recordedDir)
+	if err := os.RemoveAll(recorded); err != nil {
+		return err
+	}
+	for name, dir := range results {
+		if err := os.CopyFS(filepath.Join(recorded, name), os.DirFS(dir)); err != nil {
+			return err
+		}
+	}
+	return nil
+}

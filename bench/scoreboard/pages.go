@@ -1,0 +1,215 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"dyno/bench/draw"
+	"dyno/bench/internal/conclusion"
+	"dyno/bench/record"
+	"dyno/bench/stats"
+	"dyno/internal/textfile"
+)
+
+// These paths are relative to the root of the checkout.
+const (
+	readme      = "README.md"
+	resultsPage = "results/README.md"
+	chartFile   = recordedDir + "/scoreboard.svg"
+)
+
+const (
+	readmeHeading = "\n## Beside Apache Kafka\n"
+	generated     = "<!-- generated from results/scoreboard: make scoreboard ARGS=--pages -->"
+	columns       = 120
+)
+
+// writePages generates the pages from the recorded scoreboard.
+func writePages(root string) error {
+	pages, err := renderPages(root)
+	if err != nil {
+		return err
+	}
+	for name, text := range pages {
+		if err := os.WriteFile(filepath.Join(root, name), []byte(text), 0o644); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// renderPages returns the text of each generated file by its path.
+func renderPages(root string) (map[string]string, error) {
+	dirs := map[string]string{}
+	for _, p := range parts {
+		dirs[p.name] = filepath.Join(root, recordedDir, p.name)
+	}
+	b, err := readBoard(dirs)
+	if err != nil {
+		return nil, err
+	}
+	old, err := os.ReadFile(filepath.Join(root, readme))
+	if err != nil {
+		return nil, err
+	}
+	before, section, _ := strings.Cut(string(old), readmeHeading)
+	_, after, found := strings.Cut(section, "\n## ")
+	if !found {
+		return nil, fmt.Errorf("%s has no section %q that is followed by another section", readme,
+			strings.TrimSpace(readmeHeading))
+	}
+	return map[string]string{
+		readme:      before + readmeHeading + b.readmeSection() + "\n## " + after,
+		resultsPage: b.resultsPage(),
+		chartFile:   string(b.chart()),
+	}, nil
+}
+
+func paragraph(format string, args ...any) string {
+	return "\n" + strings.Join(textfile.Wrap(fmt.Sprintf(format, args...), columns), "\n") + "\n"
+}
+
+// method says how to read the tables.
+func (b *board) method() string {
+	first := b.first()
+	return paragraph("Kafka %v runs with its defaults, so it does not sync, and producers use acks=all. **Bold** "+
+		"marks where dyno loses to Kafka. Brokers and clients share %d cores and one disk, so the figures do not "+
+		"predict a cluster of separate machines.",
+		first.Config[conclusion.VersionOf+"kafka"], first.Environment.Facts.Cores)
+}
+
+func (b *board) readmeSection() string {
+	table := "\n| load and figure | dyno | Kafka | dyno / Kafka |\n|---|---|---|---|\n"
+	for _, r := range b.rows {
+		if r.headline {
+			table += tableRow(r.boldIfLost(r.title), r.amount(r.dynoValues), r.amount(r.otherValues),
+				r.boldIfLost(r.medianRatio()))
+		}
+	}
+	more := paragraph("[The scoreboard](%s) has %d figures of the same commit, with their ranges, targets and "+
+		"methods.", resultsPage, len(b.rows))
+	return "\n" + generated + "\n" + b.method() + table + more
+}
+
+func (b *board) resultsPage() string {
+	first := b.first()
+	facts := first.Environment.Facts
+	page := "# Scoreboard\n\n" + generated + "\n"
+	page += paragraph("These figures were measured on commit %.10s on %s, with %d cores of %s and %d GiB of memory.",
+		first.Commit.Hash, first.Started.Format("2006-01-02"), facts.Cores, facts.CPU, (facts.MemoryMiB+512)/1024)
+	page += b.method()
+	page += "\n![How many times better dyno is than Kafka or the floor, for each figure](scoreboard/scoreboard.svg)\n"
+	page += paragraph("A figure is the median of its runs, in which the systems alternate. A ratio is the median " +
+		"over pairs of runs, so it can differ from the quotient of the columns. A target was set before its run. " +
+		"Its verdict is unclear if the runs were too few, too noisy or not level.")
+	page += "\n" + b.fullTable()
+	page += "\n## The runs\n"
+	page += paragraph("`sudo KAFKA_HOME=DIR make scoreboard` repeats all runs. The data of a run lists its settings " +
+		"and its warnings, and `make report DIR=results/scoreboard/NAME` draws its report.")
+	page += "\n| run | setting | minutes | `dyno experiment` |\n|---|---|---|---|\n"
+	for _, p := range parts {
+		link := fmt.Sprintf("[%s](scoreboard/%[1]s/%s)", p.name, record.RunFile)
+		minutes := fmt.Sprintf("%.0f", b.runs[p.name].Seconds/60)
+		page += tableRow(link, p.setting, minutes, "`"+strings.Join(p.selection(false), " ")+"`")
+	}
+	return page + paragraph("The other directories here answer questions of design, on other commits. "+
+		"[The manual](../docs/experiments.md) describes those experiments.")
+}
+
+func (b *board) fullTable() string {
+	table := "| area | load and figure | dyno | beside | ratio (range) | target | runs |\n" +
+		"|---|---|---|---|---|---|---|\n"
+	for _, r := range b.rows {
+		other := ""
+		if r.other != "" {
+			other = fmt.Sprintf("%s: %s", r.rival, r.amount(r.otherValues))
+		}
+		runs := fmt.Sprintf("%d in %s", len(r.dynoValues), r.part)
+		table += tableRow(r.area, r.boldIfLost(r.title), r.amount(r.dynoValues), other,
+			r.boldIfLost(r.medianRatio())+r.ratioRange(), r.verdict(), runs)
+	}
+	return table
+}
+
+func (b *board) chart() []byte {
+	strip := draw.Strip{Title: "How many times better is dyno?",
+		Text: "Each ring is one pair of runs, and the filled mark is their median. dyno loses to the left of the " +
+			"dashed line. The floor is a lower bound, which dyno is not expected to beat."}
+	for _, r := range b.rows {
+		if len(r.ratios) == 0 {
+			continue
+		}
+		line := draw.Row{Name: r.title, Wanted: 1, Mid: r.advantage(stats.Median(r.ratios))}
+		for _, ratio := range r.ratios {
+			line.Dots = append(line.Dots, r.advantage(ratio))
+		}
+		line.Low, line.High = slices.Min(line.Dots), slices.Max(line.Dots)
+		line.Note = fmt.Sprintf("%sx %s", draw.Short(line.Mid), r.rival)
+		if line.Mid < 1 {
+			line.Hue = 1
+		}
+		strip.Rows = append(strip.Rows, line)
+	}
+	strip.Fit("times better", draw.Log)
+	return strip.Document()
+}
+
+func tableRow(cells ...string) string { return "| " + strings.Join(cells, " | ") + " |\n" }
+
+func (r row) boldIfLost(text string) string {
+	if r.losesToKafka() {
+		return "**" + text + "**"
+	}
+	return text
+}
+
+func (r row) medianRatio() string {
+	if len(r.ratios) == 0 {
+		return ""
+	}
+	return draw.Short(stats.Median(r.ratios))
+}
+
+func (r row) ratioRange() string {
+	if len(r.ratios) < 2 {
+		return ""
+	}
+	return fmt.Sprintf(" (%s to %s)", draw.Short(slices.Min(r.ratios)), draw.Short(slices.Max(r.ratios)))
+}
+
+// verdict returns the figure's target and whether the run met it.
+func (r row) verdict() string {
+	if r.target == nil {
+		return ""
+	}
+	want := strings.TrimSuffix(conclusion.TextOf(r.run, r.target).Want, " x")
+	switch r.target.Result {
+	case record.OK:
+		return want + ": met"
+	case record.Failed:
+		return want + ": **missed**"
+	}
+	return want + ": unclear"
+}
+
+// amount formats the median of the values with its unit.
+func (r row) amount(values []float64) string {
+	v := stats.Median(values)
+	switch r.unit.Unit {
+	case "ns":
+		if v >= 1e9 {
+			return draw.Short(v/1e9) + " s"
+		}
+		return draw.Short(v/1e6) + " ms"
+	case "B":
+		return draw.Short(v/(1<<20)) + " MiB"
+	case "cpu-s/Mrecord":
+		return draw.Short(v) + " µs"
+	case "x", "B/replica-B":
+		return draw.Short(v)
+	}
+	return draw.Short(v) + " " + r.unit.Unit
+}

@@ -1,0 +1,194 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"dyno/bench/internal/experiments"
+	"dyno/bench/internal/lab"
+	"dyno/bench/record"
+)
+
+const testReadme = "# dyno\n" + readmeHeading + "\nstale\n\n## Limits\n\nkept\n"
+
+// fakeLab stands in for `dyno experiment`. It plans the real experiment, and gives dyno's configurations the value 6
+// and all other configurations the value 3 for each quantity.
+type fakeLab struct {
+	t      *testing.T
+	m      *measurement
+	ran    []string
+	failAt string                       // the part that is interrupted
+	change map[string]func(*record.Run) // by part
+}
+
+func newFakeLab(t *testing.T) *fakeLab {
+	l := &fakeLab{t: t}
+	l.m = &measurement{root: t.TempDir(), commit: record.Commit{Hash: strings.Repeat("a", 40)}, out: io.Discard,
+		experiment: l.experiment}
+	if err := os.WriteFile(filepath.Join(l.m.root, readme), []byte(testReadme), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	return l
+}
+
+func (l *fakeLab) experiment(_ context.Context, args []string) error {
+	root := args[slices.Index(args, "--results")+1]
+	name := filepath.Base(root)
+	if name == l.failAt {
+		return errors.New("interrupted")
+	}
+	l.ran = append(l.ran, name)
+	var only []string
+	if i := slices.Index(args, "--only"); i >= 0 {
+		only = strings.Split(args[i+1], ",")
+	}
+	e := experiments.Plan(args[0], lab.ExperimentConfig{Quick: slices.Contains(args, "--quick")})
+	if err := e.Restrict(only); err != nil {
+		return err
+	}
+	run := l.measure(&e)
+	if change := l.change[name]; change != nil {
+		change(run)
+	}
+	dir, err := record.Create(root, e.Name, run.Started)
+	if err != nil {
+		return err
+	}
+	return dir.Seal(run)
+}
+
+func (l *fakeLab) measure(e *lab.Experiment) *record.Run {
+	model, err := record.Open("../../results/20270105.01-floor")
+	if err != nil {
+		l.t.Fatal(err)
+	}
+	run := &record.Run{Kind: record.KindExperiment, Question: e.Question, Expectation: e.Expectation, Config: e.Config,
+		Units: e.Units, Commit: l.m.commit, Environment: model.Environment, Seeds: []uint64{1}, Seconds: 60,
+		Started: time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC), Verdict: record.Verdict{Result: record.Failed, Text: "-"}}
+	for i, c := range e.Cells {
+		rep := record.Repetition{Number: 1, Order: i + 1, Seed: 1, Seconds: 1, Status: record.OK,
+			Values: map[string]float64{}}
+		for _, unit := range e.Units {
+			rep.Values[unit.Name] = 3
+			if c.NeedsDyno {
+				rep.Values[unit.Name] = 6
+			}
+		}
+		run.Arms = append(run.Arms, record.Arm{Name: c.Arm, Params: c.Params, Repetitions: []record.Repetition{rep}})
+	}
+	for _, target := range e.Targets {
+		target.Result, target.Repetitions = record.Failed, 1
+		run.Verdict.Targets = append(run.Verdict.Targets, target)
+	}
+	return run
+}
+
+func (l *fakeLab) read(name string) string {
+	text, err := os.ReadFile(filepath.Join(l.m.root, name))
+	if err != nil {
+		l.t.Fatal(err)
+	}
+	return string(text)
+}
+
+func TestScoreboardStaysSmall(t *testing.T) {
+	if len(figures) > figuresMax || minutesOf(parts) > minutesMax {
+		t.Errorf("%d figures in %d minutes, want at most %d in %d", len(figures), minutesOf(parts), figuresMax,
+			minutesMax)
+	}
+}
+
+func TestPagesShowWinsLossesAndTargets(t *testing.T) {
+	l := newFakeLab(t)
+	if err := l.m.run(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	for name, wanted := range map[string][]string{
+		readme: {"# dyno\n", "\n## Limits\n\nkept\n",
+			"| Kafka's producer benchmark, 1 KiB: rate | 6 records/s | 3 records/s | 2 |",
+			"| **200 records/s: bytes written per byte and replica** | 6 | 3 | **2** |"},
+		resultsPage: {"commit aaaaaaaaaa on 2027-01-01",
+			"| Kafka: 3 records/s | 2 | ≥ 2.50x: **missed** | 1 in everyday |",
+			"| 500 records/s: CPU time per record | 6 µs | the floor: 3 µs | 2 | ≤ 2.00x: **missed** |"},
+		chartFile: {">2x Kafka<", ">0.5x Kafka<", ">0.5x the floor<"},
+	} {
+		text := l.read(name)
+		for _, want := range wanted {
+			if !strings.Contains(text, want) || strings.Contains(text, "stale") {
+				t.Errorf("%s lacks %q, or is stale:\n%s", name, want, text)
+			}
+		}
+	}
+	first := l.read(readme)
+	if err := writePages(l.m.root); err != nil || l.read(readme) != first {
+		t.Errorf("writing the pages again changed the README: %v", err)
+	}
+}
+
+func TestInterruptedRunResumes(t *testing.T) {
+	l := newFakeLab(t)
+	l.failAt = "disk"
+	if err := l.m.run(t.Context()); err == nil || l.read(readme) != testReadme {
+		t.Fatalf("an interrupted run returned %v, or changed the README", err)
+	}
+	l.failAt = ""
+	if err := l.m.run(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	want := []string{"everyday", "retention", "floor", "disk", "faults", "age"}
+	if !slices.Equal(l.ran, want) {
+		t.Errorf("ran %v, want each part once: %v", l.ran, want)
+	}
+
+	l.ran = nil
+	l.m.commit.Hash = strings.Repeat("b", 40)
+	if err := l.m.run(t.Context()); err != nil || !slices.Equal(l.ran, want) {
+		t.Errorf("another commit ran %v, want all parts: %v", l.ran, err)
+	}
+}
+
+func TestUnfitResultsChangeNoPage(t *testing.T) {
+	for want, change := range map[string]func(*record.Run){
+		"it measured commit cccccccccc": func(r *record.Run) { r.Commit.Hash = strings.Repeat("c", 40) },
+		"it ran on": func(r *record.Run) {
+			r.Environment.Facts.Cores++
+			r.Environment.Fingerprint = r.Environment.Facts.Fingerprint()
+		},
+		"violated a guarantee: lost": func(r *record.Run) {
+			rep := &r.Arm("kill/dyno").Repetitions[0]
+			rep.Status, rep.Problem = record.Failed, "lost"
+		},
+		"kill/kafka has no valid measurement of outage": func(r *record.Run) {
+			delete(r.Arm("kill/kafka").Repetitions[0].Values, "outage")
+		},
+	} {
+		l := newFakeLab(t)
+		l.change = map[string]func(*record.Run){"faults": change}
+		err := l.m.run(t.Context())
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want an error with %q", err, want)
+		}
+		if l.read(readme) != testReadme {
+			t.Errorf("%s: the README has changed", want)
+		}
+	}
+}
+
+func TestUncommittedChangesAllowOnlyAQuickRun(t *testing.T) {
+	l := newFakeLab(t)
+	l.m.commit.Dirty = true
+	if err := l.m.run(t.Context()); err == nil || len(l.ran) > 0 {
+		t.Errorf("a full run returned %v after the parts %v", err, l.ran)
+	}
+	l.m.quick = true
+	if err := l.m.run(t.Context()); err != nil || l.read(readme) != testReadme {
+		t.Errorf("a quick run returned %v, or changed the README", err)
+	}
+}
