@@ -149,9 +149,9 @@ test race lint mutants prebuild: export GOGC = 400
 # The packages that wait longest start first. check/toolexec.sh explains how the tests and the compiler share the cores.
 FIRST := ./engine ./cmd/dyno ./engine/gossip ./loadgen/... ./engine/backup ./check/... ./engine/internal/reclaim ./cmd/internal/... ./bench/internal/... ./wal
 .PHONY: test
-test: ## run all tests except the slow tests; make lint runs go vet
+test: ## run all tests except the slow tests; PKGS=./wal/... selects packages, and RUN=regexp selects tests
 	locks=$$(mktemp -d) && trap 'rm -rf "$$locks"' EXIT && \
-	$(GO) run ./cmd/internal/testprogress $(GO) test -json -p $$(($(PROCS) + 3)) -parallel 6 -toolexec "\"$$PWD/check/toolexec.sh\" \"$$locks\"" -vet=off -timeout 10m $(FIRST) ./...
+	$(GO) run ./cmd/internal/testprogress $(GO) test -json -p $$(($(PROCS) + 3)) -parallel 6 -toolexec "\"$$PWD/check/toolexec.sh\" \"$$locks\"" -vet=off -timeout 10m $(if $(value RUN),-run '$(value RUN)') $(or $(PKGS),$(FIRST) ./...)
 
 # The packages that have a file for a build tag. Without the tag seeded, vet reuses the build of make mutants.
 TAGGED = $$(git grep -l '^//go:build $(1)' '*.go' | xargs dirname | sort -u | sed 's|^|./|')
