@@ -16,7 +16,7 @@ import (
 func TestInterleavedStreamsAreReadInChunks(t *testing.T) {
 	const streams, each, size = 100, 50, 1500
 	for _, c := range []struct{ readers, opsMax, bytesMax int64 }{
-		{streams, streams * each / 5, streams * each * size * 12 / 10},
+		{streams, 900, streams * each * size * 12 / 10}, // 874 reads for 5,000 entries, in every run
 		{1, each, each * 8 << 10},
 	} {
 		synctest.Test(t, func(t *testing.T) {

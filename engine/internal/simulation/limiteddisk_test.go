@@ -16,10 +16,14 @@ import (
 	"dyno/wal"
 )
 
-// These tests run whole nodes on limited disks. They log their figures, which results/README.md compares with the speed
-// targets. Their own bounds catch the loss of a mechanism: without pacing, the p99 is several times p99Max.
+// These tests run whole nodes on limited disks, and log their figures. The figures vary between runs, so a bound is up
+// to twice the usual figure.
 
+// p99Max bounds the p99 beside background work and after faults. Without pacing, the p99 is several times as high.
 const p99Max = 100 * ms
+
+// p99MaxAt bounds the p99 of a steady load, by its share of the disk's bandwidth.
+var p99MaxAt = map[float64]time.Duration{0.25: 30 * ms, 0.5: 45 * ms, 0.75: 90 * ms}
 
 // fillWAL waits until the load has written the WAL's budget.
 func (r *rig) fillWAL() {
@@ -37,8 +41,8 @@ func TestLongLimitedDiskLatency(t *testing.T) {
 					r.fillWAL()
 					r.pause(5 * time.Second) // the node learns the limit at its first offload
 					f := r.measureFor("past the budget", 10*time.Second)
-					if f.p99 > p99Max || f.produced < 0.98*share {
-						r.test.Errorf("want a p99 of at most %v at the offered rate", p99Max)
+					if f.p99 > p99MaxAt[share] || f.produced < 0.98*share {
+						r.test.Errorf("want a p99 of at most %v at the offered rate", p99MaxAt[share])
 					}
 					if nodes == 1 && f.p50 > 38*ms { // a record that misses the next commit waits 20 ms longer
 						r.test.Error("want a p50 of at most 38 ms")
@@ -107,8 +111,8 @@ func (r *rig) wantUndisturbed(quiet, f figures) {
 	r.test.Helper()
 	share := f.catchUpShare()
 	r.test.Logf("%.2f of the spare bandwidth at %.1f times the quiet p99", share, float64(f.p99)/float64(quiet.p99))
-	if f.p99 > p99Max || share < 0.5 {
-		r.test.Errorf("want half of the spare bandwidth at a p99 of at most %v", p99Max)
+	if p99Max := 2 * p99MaxAt[0.25]; f.p99 > p99Max || share < 0.6 {
+		r.test.Errorf("want 0.6 of the spare bandwidth at a p99 of at most %v", p99Max)
 	}
 }
 
