@@ -75,7 +75,9 @@ func (w *clockWatch) sample(context.Context) {
 	case !skewed && w.skewed:
 		w.log.Info("the wall clock agrees with the cluster again")
 	}
-	w.wall, w.mono, w.skewed = wall, mono, skewed
+	w.wall = wall
+	w.mono = mono
+	w.skewed = skewed
 }
 
 func checkClock(c multiraft.Clock) error {

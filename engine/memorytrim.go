@@ -44,7 +44,9 @@ func startMemoryTrimmer(raft *multiraft.Manager, t transport.Transport) *lifecyc
 func (r *memoryTrimmer) check(appends uint64) {
 	switch {
 	case appends != r.appends:
-		r.appends, r.quiet, r.done = appends, 0, false
+		r.appends = appends
+		r.quiet = 0
+		r.done = false
 	case r.done:
 	default:
 		r.quiet++

@@ -80,7 +80,8 @@ func (w *producerWatch) describeRefusedTopics() string {
 	if len(names) == 0 {
 		return ""
 	}
-	if slices.Sort(names); len(names) > namesMax {
+	slices.Sort(names)
+	if len(names) > namesMax {
 		names = append(names[:namesMax], "others")
 	}
 	return "; these topics get no new producer: " + strings.Join(names, ", ")

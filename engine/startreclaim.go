@@ -76,8 +76,12 @@ func (n *Node) holdBackForCleaning() {
 
 // startCleaner starts the two goroutines of log compaction.
 func (n *Node) startCleaner() {
-	meta, segmentBytes, keyBytesMax := n.meta, n.cfg.WAL.SegmentBytes, n.memory.Keys
-	log, budget, every := n.log, n.cfg.WAL.BudgetBytes, min(cleanInterval, n.cfg.Limits.RetentionEvery)
+	meta := n.meta
+	segmentBytes := n.cfg.WAL.SegmentBytes
+	keyBytesMax := n.memory.Keys
+	log := n.log
+	budget := n.cfg.WAL.BudgetBytes
+	every := min(cleanInterval, n.cfg.Limits.RetentionEvery)
 	n.cleaner = reclaim.NewCleaner(reclaim.CleanerConfig{
 		Scheduler: n.disk,
 		Sweeper:   n.sweeper, Every: every, StepBytes: min(partition.CompactedFileBytes, segmentBytes/2),
@@ -131,7 +135,11 @@ const eraseFile = "erase.json"
 
 // startEraser starts the goroutine that erases deleted records.
 func (n *Node) startEraser() {
-	life, disk, dir, replicas, repairer := n.life, n.cfg.FS, n.dir.Path, n.replicas, n.repairer
+	life := n.life
+	disk := n.cfg.FS
+	dir := n.dir.Path
+	replicas := n.replicas
+	repairer := n.repairer
 	saved, err := datadir.ReadFile(disk, path.Join(dir, eraseFile))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		saved = []byte{} // counts as damaged

@@ -50,7 +50,8 @@ func (n *Node) repairMetadata() error {
 // loseLog handles damage that cannot be repaired. It is not an error if the node has peers, because the node can then
 // rejoin the cluster with an empty WAL.
 func (n *Node) loseLog(damage error) error {
-	if n.logDamage = damage; n.peers != nil {
+	n.logDamage = damage
+	if n.peers != nil {
 		return nil
 	}
 	advice := "restore the directory from a copy"

@@ -12,6 +12,8 @@ import (
 // addresses. The transport's handshake checks the node id instead.
 func MutualTLS(pair tls.Certificate, pool *x509.CertPool) *tls.Config {
 	c := tlsconn.Mutual(func() (*tls.Certificate, *x509.CertPool) { return &pair, pool })
-	c.Certificates, c.ClientCAs, c.RootCAs = []tls.Certificate{pair}, pool, pool
+	c.Certificates = []tls.Certificate{pair}
+	c.ClientCAs = pool
+	c.RootCAs = pool
 	return c
 }

@@ -34,7 +34,9 @@ func (n *Node) usage() *usage.Report {
 }
 
 func (n *Node) heapOwners(log wal.Usage, files storeUsage) (l usage.Ledger) {
-	b, front, indexes := &n.memory, n.front.Snapshot(), n.storage.Indexes.Stats()
+	b := &n.memory
+	front := n.front.Snapshot()
+	indexes := n.storage.Indexes.Stats()
 	requests := min(int64(n.meta.Applied()), metadata.RememberedMax)
 	l.Add("node", nodeBytes+peerBytes*int64(len(n.meta.OtherNodes())), 0)
 	l.Add("replicas", int64(n.replicas.Len())*memory.ReplicaBytes, n.replicasMax.Load()*memory.ReplicaBytes)

@@ -226,7 +226,8 @@ func (l *Log) loadCatalog() (newest *catalog, err error) {
 			return nil, err
 		}
 		if c := decodeCatalog(b, l.id); c != nil {
-			if valid++; c.at.after(newest.at) {
+			valid++
+			if c.at.after(newest.at) {
 				newest, l.catalogs.next = c, (k+1)%catalogCopies
 			}
 		}

@@ -66,7 +66,9 @@ func (w *flusher) undoAdmit(records []Record) {
 	w.flush()
 	for i := range records {
 		st := w.stream(records[i].Stream)
-		st.nextFirst, st.nextLast, st.nextRemoved = st.first, st.last, !st.live
+		st.nextFirst = st.first
+		st.nextLast = st.last
+		st.nextRemoved = !st.live
 		w.dropIfRemoved(st)
 	}
 }

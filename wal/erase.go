@@ -143,7 +143,8 @@ func (p *pool) erasePiece(stale *contents, size int64, write func(from, to int64
 	to := stale.staleBytes(size)
 	from := max(0, to-min(scheduler.Piece(class), zeroPieceBytes))
 	op, retry := scheduler.TryBegin(class, to-from, 1)
-	if p.erasing.retry = retry; retry > 0 {
+	p.erasing.retry = retry
+	if retry > 0 {
 		return false, nil
 	}
 	p.filling = p.ready != nil && stale == &p.ready.stale
@@ -151,7 +152,8 @@ func (p *pool) erasePiece(stale *contents, size int64, write func(from, to int64
 	err = write(from, to)
 	op.End()
 	p.mu.Lock()
-	if p.filling = false; err == nil {
+	p.filling = false
+	if err == nil {
 		*stale = contents{known: true, end: from}
 	}
 	return true, err

@@ -344,7 +344,10 @@ func (w *flusher) syncSegment() error {
 	}
 	w.lastSync = SyncTime{start, time.Since(start)}
 	w.l.counters.synced(w.lastSync.Took)
-	w.durable, w.dirty, w.intoAllocated, w.confirmed = point{w.seg.seq, w.pos}, false, false, false
+	w.durable = point{w.seg.seq, w.pos}
+	w.dirty = false
+	w.intoAllocated = false
+	w.confirmed = false
 	w.l.durable.Store(uint64(w.durable.position()))
 	return nil
 }
@@ -389,7 +392,10 @@ func (w *flusher) publish() {
 func (w *flusher) resetFrame() {
 	w.abortOverlapped()
 	clear(w.records)
-	w.records, w.bytes, w.payload, w.sync = w.records[:0], 0, 0, false
+	w.records = w.records[:0]
+	w.bytes = 0
+	w.payload = 0
+	w.sync = false
 }
 
 // acknowledge calls Done for every completed submission. If there are several submitters, it then yields the processor.

@@ -170,7 +170,9 @@ func (st *stream) cutBefore(c *change, seg *segment) {
 		r.drop(r.ents[:cut])
 		r.ents, r.first = r.ents[cut:], c.index
 	}
-	st.first, st.prevTerm, st.truncateSeg = c.index, c.term, seg.seq
+	st.first = c.index
+	st.prevTerm = c.term
+	st.truncateSeg = seg.seq
 	st.last = max(st.last, c.index-1)
 }
 
@@ -267,7 +269,9 @@ func (st *stream) info() Info {
 // admit checks that r can follow all records accepted so far, and updates the stream's next* fields to include r.
 func (st *stream) admit(r *Record) error {
 	if st.nextRemoved && r.Kind != KindRemove {
-		st.nextFirst, st.nextLast, st.nextRemoved = 1, 0, false
+		st.nextFirst = 1
+		st.nextLast = 0
+		st.nextRemoved = false
 	}
 	switch r.Kind {
 	case KindEntry:

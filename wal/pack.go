@@ -367,7 +367,10 @@ func (c *copier) readPiece(buf []byte, moves packTable) (packTable, error) {
 	for len(moves) > 0 && moves[0].Pos < to {
 		m := &moves[0]
 		n := int64(copy(buf[m.at:][:m.Bytes], c.scratch[m.Pos-from:to-from]))
-		if m.Pos, m.Bytes, m.at = m.Pos+n, m.Bytes-n, m.at+n; m.Bytes > 0 {
+		m.Pos += n
+		m.Bytes -= n
+		m.at += n
+		if m.Bytes > 0 {
 			break
 		}
 		moves = moves[1:]

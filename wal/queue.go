@@ -71,7 +71,10 @@ func (q *queue) take(used []*Append) (set []*Append, ok bool) {
 		}
 		q.work.Wait()
 	}
-	set, q.items, q.woken, q.internal = q.items, used[:0], false, false
+	set = q.items
+	q.items = used[:0]
+	q.woken = false
+	q.internal = false
 	return set, true
 }
 

@@ -138,7 +138,9 @@ func (r *segmentReaders) scanSegment(i int, win *window) scanResult {
 
 // apply adds records of the segment at position i of the chain to the index.
 func (r *recovery) apply(i int, sc *scanned) {
-	s, h, headBytes := r.all[r.chain[i]], r.l.heads.Load(), 0
+	s := r.all[r.chain[i]]
+	h := r.l.heads.Load()
+	headBytes := 0
 	if h != nil {
 		headBytes = h.each
 	}

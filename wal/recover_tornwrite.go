@@ -61,7 +61,10 @@ func (r *recovery) scanTail(t *segment) error {
 	each := int64(unsafe.Sizeof(scannedRecord{})) + int64(o.HeadBytes)
 	r.end = scanned{spillAt: int(max(o.HeadsBytesMax/4/each, spillRecords)), spill: func(sc *scanned) error {
 		if !r.rescanTail {
-			r.rescanTail, sc.spillAt, sc.records, sc.heads = true, spillRecords, nil, nil
+			r.rescanTail = true
+			sc.spillAt = spillRecords
+			sc.records = nil
+			sc.heads = nil
 		}
 		sc.forget()
 		return nil
@@ -71,7 +74,9 @@ func (r *recovery) scanTail(t *segment) error {
 
 // continueAfterTail makes the tail durable, and lets the flusher resume in the tail or begin a new segment.
 func (r *recovery) continueAfterTail() error {
-	l, w, t := r.l, r.w, r.all[r.tail]
+	l := r.l
+	w := r.w
+	t := r.all[r.tail]
 	w.oldest = r.oldest
 	w.seg, w.pos = t, r.end.end
 	t.written, t.synced = t.size, t.size // the log does not record how much space is unwritten, so assume none
@@ -109,7 +114,9 @@ func (r *recovery) continueAfterTail() error {
 		w.onReserve = true
 		return w.resume()
 	}
-	w.prev, w.seg, w.pos = point{t.seq, r.end.end}, nil, 0
+	w.prev = point{t.seq, r.end.end}
+	w.seg = nil
+	w.pos = 0
 	return l.opts.FS.SyncDir(l.opts.Dir)
 }
 

@@ -87,7 +87,9 @@ func (v View) Verify(id, lo, hi uint64, maxBytes int64) (out Verified, err error
 				out.Damaged = append(out.Damaged, damage)
 			}
 		}
-		out.Next, out.Bytes, out.Reads = last.index+1, out.Bytes+int64(len(buf)), out.Reads+1
+		out.Next = last.index + 1
+		out.Bytes += int64(len(buf))
+		out.Reads++
 	}
 	return out, nil
 }
@@ -208,7 +210,9 @@ func (l *Log) RestoreShared(seq uint64, pieces []Piece) error {
 // at their original positions. Until the sorted file is removed, a restart keeps that file instead.
 func (r *sharedReader) unpack(pieces []Piece) error {
 	l := r.log
-	disk, tmp, name := l.opts.FS, r.name+tmpSuffix, l.sharedPath(r.seq, false)
+	disk := l.opts.FS
+	tmp := r.name + tmpSuffix
+	name := l.sharedPath(r.seq, false)
 	if err := disk.RemoveAll(tmp); err != nil {
 		return err
 	}

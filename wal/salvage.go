@@ -135,7 +135,8 @@ func (r *salvage) linkSegments() error {
 		if r.covered.after(at) {
 			return r.missing(at.seq, "the segment ends before the position that the catalog records")
 		}
-		if ends[at.seq] = at.off; at.seq == r.covered.seq {
+		ends[at.seq] = at.off
+		if at.seq == r.covered.seq {
 			break
 		}
 		k, ok := r.find(at.seq)
@@ -152,7 +153,9 @@ func (r *salvage) linkSegments() error {
 				return err
 			}
 		}
-		r.chain, r.limits, r.tail = append(r.chain, k), append(r.limits, ends[seq]), k
+		r.chain = append(r.chain, k)
+		r.limits = append(r.limits, ends[seq])
+		r.tail = k
 	}
 	return nil
 }
@@ -163,8 +166,13 @@ func (r *salvage) linkSegments() error {
 func (r *salvage) loadStreams() {
 	for _, c := range r.catalog.streams {
 		st, oldest := r.w.stream(c.id), r.all[r.chain[0]]
-		st.live, st.first, st.last, st.prevTerm = true, c.first, c.last, c.prevTerm
-		st.state, st.stateSeg, st.truncateSeg = c.state, c.stateSeg, c.truncateSeg
+		st.live = true
+		st.first = c.first
+		st.last = c.last
+		st.prevTerm = c.prevTerm
+		st.state = c.state
+		st.stateSeg = c.stateSeg
+		st.truncateSeg = c.truncateSeg
 		for _, seq := range []uint64{oldest.seq, c.stateSeg, c.truncateSeg} {
 			if k, ok := r.find(seq); ok {
 				st.listIn(r.all[k])

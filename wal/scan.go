@@ -24,7 +24,10 @@ type window struct {
 }
 
 func (w *window) reset(f vfs.File, size int64) {
-	w.f, w.size, w.off, w.have = f, size, 0, 0
+	w.f = f
+	w.size = size
+	w.off = 0
+	w.have = 0
 	if w.disk != nil {
 		w.disk.File, w.f = f, w.disk
 	}

@@ -174,7 +174,8 @@ func (p *pool) bytes() int64 {
 // addReleased adds the file of a released segment to the pool, by base name.
 func (p *pool) addReleased(name string, stale contents) {
 	p.mu.Lock()
-	if p.released = append(p.released, name); stale.known {
+	p.released = append(p.released, name)
+	if stale.known {
 		p.erasing.released[name] = stale
 	}
 	p.mu.Unlock()
@@ -241,7 +242,8 @@ func (p *pool) run() {
 		noFD = err != nil
 		worked = worked && !noFD
 		p.mu.Lock()
-		if p.noFD = noFD; noFD {
+		p.noFD = noFD
+		if noFD {
 			p.changed.Broadcast()
 		}
 		if (p.full || noFD) && retry == nil {
@@ -376,7 +378,9 @@ func (p *pool) prepare(sp *spare) error {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	s.file, s.zeros, s.stale = f, sp.zeros, sp.stale
+	s.file = f
+	s.zeros = sp.zeros
+	s.stale = sp.stale
 	p.remove(sp)
 	p.nextSeq++
 	p.ready = s

@@ -20,7 +20,10 @@ func (w *flusher) reserveRoom(a *Append) error {
 		return nil
 	}
 	// Simulate how the encode method will split the records into frames and segments.
-	pos, frame, size, taken := w.pos, w.bytes, int64(0), 0
+	pos := w.pos
+	frame := w.bytes
+	size := int64(0)
+	taken := 0
 	if w.seg != nil {
 		size = w.seg.size
 	}

@@ -97,7 +97,8 @@ func (s *sharedSet) addReader(seq uint64, n int) {
 	if s.open == nil {
 		s.open = map[uint64]int{}
 	}
-	if s.open[seq] += n; s.open[seq] == 0 {
+	s.open[seq] += n
+	if s.open[seq] == 0 {
 		delete(s.open, seq)
 	}
 }

@@ -134,7 +134,8 @@ func (v View) openSharedFile(seq uint64) (*sharedReader, error) {
 		r.file, err = l.opts.FS.Open(r.name)
 	}
 	if err != nil {
-		if l.shared.addReader(seq, -1); errors.Is(err, fs.ErrNotExist) {
+		l.shared.addReader(seq, -1)
+		if errors.Is(err, fs.ErrNotExist) {
 			return nil, &DamageError{File: l.sharedPath(seq, false), Reason: "the shared segment is missing"}
 		}
 		return nil, fmt.Errorf("wal: cannot open shared segment %d: %w", seq, err)

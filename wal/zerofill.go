@@ -223,7 +223,8 @@ func (w *flusher) zeroPiece() time.Duration {
 	case err != nil:
 		_ = w.l.fail("write zeros", err)
 	default:
-		if w.l.counters.zeroBytes.Add(s.written - before); s.missing(s.size) == 0 {
+		w.l.counters.zeroBytes.Add(s.written - before)
+		if s.missing(s.size) == 0 {
 			w.l.counters.segmentsMade.Add(1)
 		}
 	}

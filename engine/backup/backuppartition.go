@@ -148,7 +148,11 @@ func (c *partitionCopy) findChain(ctx context.Context) (chain []Object, err erro
 func (c *partitionCopy) add(ctx context.Context) error {
 	into, begun := c.partition(), time.Now()
 	reused := len(into.Objects) > 0
-	c.at, c.records, c.lateGap, c.object, c.data = into.End, 0, false, Object{}, nil
+	c.at = into.End
+	c.records = 0
+	c.lateGap = false
+	c.object = Object{}
+	c.data = nil
 	if err := c.confirmLeader(ctx); err != nil {
 		return err
 	}
@@ -159,7 +163,8 @@ func (c *partitionCopy) add(ctx context.Context) error {
 				return errCompacted
 			}
 		}
-		if c.take(s); len(c.data) >= c.job.size {
+		c.take(s)
+		if len(c.data) >= c.job.size {
 			return c.store(ctx)
 		}
 		return nil
@@ -182,7 +187,8 @@ func (c *partitionCopy) add(ctx context.Context) error {
 // confirmLeader finds the leader with a request that only the leader answers. A follower answers fetches too, and may
 // still have records that compaction has removed long ago.
 func (c *partitionCopy) confirmLeader(ctx context.Context) (err error) {
-	if c.mixed = false; c.at < c.end {
+	c.mixed = false
+	if c.at < c.end {
 		_, c.leader, err = c.job.leaderOffset(ctx, c.topic.Name, int32(c.index), endOffset)
 	}
 	return err
@@ -216,7 +222,9 @@ func (c *partitionCopy) take(s *fetchedBatch) {
 
 // store adds the current object to the manifest. It writes the object unless the backup location has an intact copy.
 func (c *partitionCopy) store(ctx context.Context) (err error) {
-	o, into, intact := objectRef{c.partRef, c.object}, c.partition(), false
+	o := objectRef{c.partRef, c.object}
+	into := c.partition()
+	intact := false
 	o.Bytes, o.SHA256 = int64(len(c.data)), hashOf(c.data)
 	if c.job.objects.has(o.name()) {
 		intact, err = c.job.isIntact(ctx, o)
@@ -277,7 +285,8 @@ func (c *partitionCopy) scan(ctx context.Context, each func(*fetchedBatch) error
 			if err != nil {
 				return err
 			}
-			if s.visible = !aborted.hides(&s.storedBatch) && s.Records > 0; s.end <= c.at {
+			s.visible = !aborted.hides(&s.storedBatch) && s.Records > 0
+			if s.end <= c.at {
 				continue
 			}
 			if s.base < c.at && c.at > c.partition().Start { // only the log start may lie within a batch
@@ -307,10 +316,19 @@ func (c *partitionCopy) fetch(ctx context.Context, at int64, most int32) (got *k
 	err error) {
 	node, err := c.job.requestLeader(ctx, c.topic.Name, int32(c.index), func(kadm.TopicID) kmsg.Request {
 		id := c.job.all[c.topic.Name].ID // use the original id, so that a recreated topic is not read
-		req, rt, rp := kmsg.NewPtrFetchRequest(), kmsg.NewFetchRequestTopic(), kmsg.NewFetchRequestTopicPartition()
-		rp.Partition, rp.FetchOffset, rp.PartitionMaxBytes = int32(c.index), at, most
-		rt.Topic, rt.TopicID, rt.Partitions = c.topic.Name, id, append(rt.Partitions, rp)
-		req.MaxWaitMillis, req.MinBytes, req.MaxBytes, req.Topics = 1000, 1, most, append(req.Topics, rt)
+		req := kmsg.NewPtrFetchRequest()
+		rt := kmsg.NewFetchRequestTopic()
+		rp := kmsg.NewFetchRequestTopicPartition()
+		rp.Partition = int32(c.index)
+		rp.FetchOffset = at
+		rp.PartitionMaxBytes = most
+		rt.Topic = c.topic.Name
+		rt.TopicID = id
+		rt.Partitions = append(rt.Partitions, rp)
+		req.MaxWaitMillis = 1000
+		req.MinBytes = 1
+		req.MaxBytes = most
+		req.Topics = append(req.Topics, rt)
 		if !c.uncommitted {
 			req.IsolationLevel = readCommitted
 		}

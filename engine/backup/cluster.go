@@ -151,8 +151,9 @@ func (c *cluster) offset(ctx context.Context, topic string, part int32, which in
 func (c *cluster) leaderOffset(ctx context.Context, topic string, part int32, which int64) (at int64, node int32,
 	err error) {
 	node, err = c.requestLeader(ctx, topic, part, func(kadm.TopicID) kmsg.Request {
-		req, rt, rp := kmsg.NewPtrListOffsetsRequest(), kmsg.NewListOffsetsRequestTopic(),
-			kmsg.NewListOffsetsRequestTopicPartition()
+		req := kmsg.NewPtrListOffsetsRequest()
+		rt := kmsg.NewListOffsetsRequestTopic()
+		rp := kmsg.NewListOffsetsRequestTopicPartition()
 		rp.Partition, rp.Timestamp = part, which
 		rt.Topic, rt.Partitions = topic, append(rt.Partitions, rp)
 		req.ReplicaID, req.Topics = -1, append(req.Topics, rt)

@@ -83,7 +83,8 @@ const (
 func (p *Partition) hasGaps() bool {
 	end := p.Start
 	for _, o := range p.Objects {
-		if end = o.End; o.Kind != "" {
+		end = o.End
+		if o.Kind != "" {
 			return true
 		}
 	}

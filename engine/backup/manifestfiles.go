@@ -151,7 +151,9 @@ func (f *manifestFiles) read(ctx context.Context, from Place, list map[string]in
 	if err != nil {
 		f.damage = append(f.damage, &Damage{name, err})
 	} else if f.m == nil {
-		f.m, f.intact, f.data = m, name, data
+		f.m = m
+		f.intact = name
+		f.data = data
 	}
 	return nil
 }

@@ -12,12 +12,16 @@ import (
 // the groups may count on those records. The broker lists no aborted transactions there, so addUnstable reads the
 // offsets twice: first for the markers, and then for the records. It treats each open transaction as aborted.
 func (c *partitionCopy) addUnstable(ctx context.Context) error {
-	into, stableEnd, end := c.partition(), c.end, c.job.unstableEnds[c.topic.Name][c.index]
+	into := c.partition()
+	stableEnd := c.end
+	end := c.job.unstableEnds[c.topic.Name][c.index]
 	if end <= into.End {
 		return nil
 	}
 	defer func() { c.end, c.uncommitted = stableEnd, false }()
-	c.at, c.end, c.uncommitted = into.End, end, true
+	c.at = into.End
+	c.end = end
+	c.uncommitted = true
 	commits := map[ids.ProducerID][]bool{} // the outcomes of each producer's transactions, in order
 	err := c.scan(ctx, func(s *fetchedBatch) error {
 		if m, ok := partition.ParseMarker(s.raw); ok {
@@ -39,7 +43,8 @@ func (c *partitionCopy) addUnstable(ctx context.Context) error {
 		}
 		s.visible = s.visible && (!s.Transactional() || len(next) > 0 && next[0])
 		c.object.Kind = kindUnstable
-		if c.take(s); len(c.data) >= c.job.size || s.end >= end {
+		c.take(s)
+		if len(c.data) >= c.job.size || s.end >= end {
 			return c.store(ctx)
 		}
 		return nil

@@ -85,7 +85,8 @@ func (r *restoreJob) writeObjects(ctx context.Context, p partRef, at int64) erro
 		list = slices.DeleteFunc(append(last, list...), func(s storedBatch) bool {
 			return s.end <= at || refused && s.Attributes&attrControl != 0
 		})
-		if last = nil; refused && len(list) > 0 {
+		last = nil
+		if refused && len(list) > 0 {
 			list, last = list[:len(list)-1], slices.Clone(list[len(list)-1:])
 		}
 		if at, err = r.writeBatches(ctx, p, list, at); err != nil {
@@ -171,7 +172,9 @@ func (r *restoreJob) writeBatches(ctx context.Context, p partRef, list []storedB
 			if len(some) == requestBatches || size > 0 && size+len(s.raw) > requestBytes {
 				break
 			}
-			some, end, size = append(some, s.raw), s.end, size+len(s.raw)
+			some = append(some, s.raw)
+			end = s.end
+			size += len(s.raw)
 		}
 		now, err := r.send(ctx, p, at, end, some)
 		if err != nil {
@@ -236,7 +239,9 @@ func (r *restoreJob) produce(ctx context.Context, p partRef, some [][]byte) erro
 			rt.Partitions = append(rt.Partitions, rp)
 		}
 		rt.Topic, rt.TopicID = p.topic.Name, id
-		req.Acks, req.TimeoutMillis, req.Topics = -1, ackTimeoutMS, append(req.Topics, rt)
+		req.Acks = -1
+		req.TimeoutMillis = ackTimeoutMS
+		req.Topics = append(req.Topics, rt)
 		return req
 	}, func(resp kmsg.Response) error {
 		for _, t := range resp.(*kmsg.ProduceResponse).Topics {

@@ -36,7 +36,9 @@ func (s *Shard) Join(gone <-chan struct{}, req *kmsg.JoinGroupRequest, c Client)
 		a = joinResult{code: codeNotCoordinator, id: req.MemberID}
 	}
 	a.code = cmp.Or(a.code, s.await(s.ctx, a.committed))
-	resp.ErrorCode, resp.MemberID, resp.Generation = a.code, a.id, -1
+	resp.ErrorCode = a.code
+	resp.MemberID = a.id
+	resp.Generation = -1
 	resp.Protocol, resp.ProtocolType = &a.protocol, &a.kind
 	if a.code != codeNone {
 		if req.Version >= 7 {
@@ -44,7 +46,10 @@ func (s *Shard) Join(gone <-chan struct{}, req *kmsg.JoinGroupRequest, c Client)
 		}
 		return resp
 	}
-	resp.Generation, resp.LeaderID, resp.Members, resp.SkipAssignment = a.generation, a.leader, a.members, a.skip
+	resp.Generation = a.generation
+	resp.LeaderID = a.leader
+	resp.Members = a.members
+	resp.SkipAssignment = a.skip
 	return resp
 }
 
@@ -178,8 +183,12 @@ func (s *Shard) rejoin(g *group, m, incoming *member, answer chan joinResult, no
 		return &a
 	}
 	m.answerJoin(joinResult{code: codeRebalancing}) // answers an earlier request that the client has abandoned
-	m.session, m.rebalance, m.protocols = incoming.session, incoming.rebalance, incoming.protocols
-	m.client, m.lastSeen, m.joining = incoming.client, now, answer
+	m.session = incoming.session
+	m.rebalance = incoming.rebalance
+	m.protocols = incoming.protocols
+	m.client = incoming.client
+	m.lastSeen = now
+	m.joining = answer
 	s.rebalance(g, now)
 	return nil
 }
@@ -208,7 +217,9 @@ func (s *Shard) rebalance(g *group, now time.Time) {
 		g.delayLeft = g.rebalanceTimeout()
 		if g.initial { // more members are likely to join an empty group, so wait; see handleDeadlines
 			wait := min(s.cfg.Settings().InitialDelay, g.delayLeft)
-			g.joinDeadline, g.delayLeft, g.grown = now.Add(wait), g.delayLeft-wait, false
+			g.joinDeadline = now.Add(wait)
+			g.delayLeft -= wait
+			g.grown = false
 		} else {
 			g.joinDeadline = now.Add(g.delayLeft)
 		}
@@ -275,7 +286,9 @@ func (s *Shard) store(g *group, done func(err error)) error {
 	w.add(groupKey(g.name), g.stored)
 	if g.savedEpoch != 0 || g.dropped != nil { // the group previously used the consumer protocol
 		w.add(epochKey(g.name), nil)
-		g.epoch, g.savedEpoch, g.assignedEpoch = 0, 0, 0
+		g.epoch = 0
+		g.savedEpoch = 0
+		g.assignedEpoch = 0
 	}
 	return s.appendWithDropped(g, w, done)
 }

@@ -215,7 +215,9 @@ func (s *Shard) applyHeartbeat(b *heartbeat) <-chan int16 {
 
 // step moves a member one step towards its target assignment, and fills in the heartbeat response.
 func (s *Shard) step(g *group, m *consumer, b *heartbeat, w *batch) {
-	before, held, revoking := m.record(), m.held, m.revoking
+	before := m.record()
+	held := m.held
+	revoking := m.revoking
 	lost := !m.heldSent || b.MemberEpoch != m.epoch // The client may have missed an assignment.
 	m.classic = nil
 	otherUser := m.client.User != b.client.User // The member may have joined before the node checked ACLs.
@@ -366,7 +368,9 @@ func (s *Shard) findOrJoin(g *group, b *heartbeat, w *batch, set Settings) *cons
 		m = &consumer{id: id, instance: b.InstanceID}
 		g.add(m)
 	default: // The client has restarted or lost its epoch, and owns no partitions.
-		m.epoch, m.previous, m.away = 0, 0, false
+		m.epoch = 0
+		m.previous = 0
+		m.away = false
 		g.own(m, nil, nil)
 		g.setInstance(m, cmp.Or(b.InstanceID, m.instance))
 	}
@@ -388,7 +392,10 @@ func (g *group) add(m *consumer) {
 func (g *group) rename(w *batch, m *consumer, id string) {
 	delete(g.consumers, m.id)
 	g.drop(w, m.id)
-	m.id, m.away, m.epoch, m.previous = id, false, 0, 0
+	m.id = id
+	m.away = false
+	m.epoch = 0
+	m.previous = 0
 	g.own(m, m.held, nil)
 	g.consumers[id], g.instances[*m.instance] = m, id
 }
@@ -438,7 +445,9 @@ func (s *Shard) leaveConsumer(g *group, b *heartbeat, w *batch) {
 	case m == nil:
 		return
 	case b.MemberEpoch == epochAway:
-		m.away, m.lastSeen, m.deadline = true, b.now, time.Time{}
+		m.away = true
+		m.lastSeen = b.now
+		m.deadline = time.Time{}
 		g.own(m, m.held, nil) // the member has stopped reading, so it has nothing to release
 		w.add(consumerKey(g.name, m.id), m.record())
 	default:

@@ -92,7 +92,9 @@ func (s *Shard) resolveSubscriptions(g *group) (out map[string]TopicInfo, hidden
 		}
 		key := search{regex: m.regex}
 		if m.client.User != "" {
-			key.user, key.alias, key.host = m.client.User, m.client.Alias, m.client.Host
+			key.user = m.client.User
+			key.alias = m.client.Alias
+			key.host = m.client.Host
 		}
 		hidden, searched := hiddenFrom[key]
 		if m.match != nil && !searched {

@@ -155,7 +155,9 @@ func (s *Shard) loadConsumer(kind int, key, value []byte) error {
 			g.kind = kindConsumer
 			g.dropMembers()
 		}
-		g.epoch, g.savedEpoch, g.sinceMS = v.Epoch, v.Epoch, max(g.sinceMS, v.SinceMS)
+		g.epoch = v.Epoch
+		g.savedEpoch = v.Epoch
+		g.sinceMS = max(g.sinceMS, v.SinceMS)
 		return nil
 	}
 	if old := g.consumers[id]; old != nil && old.instance != nil && g.instances[*old.instance] == id {

@@ -49,7 +49,10 @@ func (s *Shard) Describe(name string, version int16) kmsg.DescribeGroupsResponse
 	}
 	for _, m := range g.byID() {
 		r := kmsg.NewDescribeGroupsResponseGroupMember()
-		r.MemberID, r.InstanceID, r.ClientID, r.ClientHost = m.id, m.instance, m.client.ID, m.client.Host
+		r.MemberID = m.id
+		r.InstanceID = m.instance
+		r.ClientID = m.client.ID
+		r.ClientHost = m.client.Host
 		r.MemberAssignment = m.assignment
 		if g.phase == stable {
 			r.ProtocolMetadata = m.metadata(g.protocol)
@@ -97,12 +100,16 @@ func (s *Shard) DescribeConsumers(name string) kmsg.ConsumerGroupDescribeRespons
 		resp.ErrorCode, resp.ErrorMessage = codeGroupNotFound, &why
 		return resp
 	}
-	resp.State, resp.Epoch, resp.AssignmentEpoch = g.consumerState(), g.epoch, g.assignedEpoch
+	resp.State = g.consumerState()
+	resp.Epoch = g.epoch
+	resp.AssignmentEpoch = g.assignedEpoch
 	resp.AssignorName = cmp.Or(g.assignor, assignorDefault)
 	for _, m := range g.sorted() {
 		r := kmsg.NewConsumerGroupDescribeResponseGroupMember()
 		r.MemberID, r.InstanceID, r.MemberEpoch = m.id, m.instance, m.clientEpoch()
-		r.ClientID, r.ClientHost, r.SubscribedTopics = m.client.ID, m.client.Host, m.names
+		r.ClientID = m.client.ID
+		r.ClientHost = m.client.Host
+		r.SubscribedTopics = m.names
 		if rack := m.rack; rack != "" { // copy the rack, because the response is encoded after mu is released
 			r.RackID = &rack
 		}
@@ -122,7 +129,9 @@ func (g *group) namedAssignment(s partitionSet) kmsg.Assignment {
 	for id, list := range s.byTopic() {
 		if name, ok := g.topicName(id); ok {
 			t := kmsg.NewAssignmentTopicPartition()
-			t.TopicID, t.Topic, t.Partitions = id, name, list
+			t.TopicID = id
+			t.Topic = name
+			t.Partitions = list
 			out.TopicPartitions = append(out.TopicPartitions, t)
 		}
 	}
@@ -150,7 +159,10 @@ func (s *Shard) List(states, types []string) ([]kmsg.ListGroupsResponseGroup, er
 			continue
 		}
 		r := kmsg.NewListGroupsResponseGroup()
-		r.Group, r.ProtocolType, r.GroupState, r.GroupType = g.name, g.kind, state, kind
+		r.Group = g.name
+		r.ProtocolType = g.kind
+		r.GroupState = state
+		r.GroupType = kind
 		out = append(out, r)
 	}
 	slices.SortFunc(out, func(a, b kmsg.ListGroupsResponseGroup) int { return cmp.Compare(a.Group, b.Group) })
@@ -289,12 +301,16 @@ type Stats struct {
 
 // Add adds the counters of another shard to c.
 func (c *Counts) Add(o Counts) {
-	c.Commits, c.Rebalances, c.Expired = c.Commits+o.Commits, c.Rebalances+o.Rebalances, c.Expired+o.Expired
+	c.Commits += o.Commits
+	c.Rebalances += o.Rebalances
+	c.Expired += o.Expired
 }
 
 // Add adds the statistics of another shard to s.
 func (s *Stats) Add(o Stats) {
-	s.Groups, s.Members, s.Offsets = s.Groups+o.Groups, s.Members+o.Members, s.Offsets+o.Offsets
+	s.Groups += o.Groups
+	s.Members += o.Members
+	s.Offsets += o.Offsets
 	s.Counts.Add(o.Counts)
 }
 

@@ -298,8 +298,14 @@ func (g *group) restore(record []byte) error {
 		return fmt.Errorf("%w: decode group %q: %w", errRecord, g.name, err)
 	}
 	g.stored = record
-	g.phase, g.kind, g.generation, g.sinceMS = empty, v.ProtocolType, v.Generation, v.CurrentStateTimestamp
-	g.members, g.instances, g.protocol, g.leader = nil, nil, "", ""
+	g.phase = empty
+	g.kind = v.ProtocolType
+	g.generation = v.Generation
+	g.sinceMS = v.CurrentStateTimestamp
+	g.members = nil
+	g.instances = nil
+	g.protocol = ""
+	g.leader = ""
 	if v.Protocol != nil {
 		g.protocol = *v.Protocol
 	}

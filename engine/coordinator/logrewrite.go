@@ -55,7 +55,8 @@ func (s *Shard) compact() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err != nil {
-		if s.written += before; errors.Is(err, errRewriteEnded) {
+		s.written += before
+		if errors.Is(err, errRewriteEnded) {
 			return nil
 		}
 		return err

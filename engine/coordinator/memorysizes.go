@@ -109,8 +109,11 @@ func (s *Shard) measure(g *group) {
 	release(&g.members)
 	release(&g.instances)
 	release(&g.pending)
-	if release(&g.consumers); g.consumers == nil {
-		g.topics, g.topicNames, g.owners = nil, nil, nil
+	release(&g.consumers)
+	if g.consumers == nil {
+		g.topics = nil
+		g.topicNames = nil
+		g.owners = nil
 	}
 	n := rosterBytes + 2*len(g.kind) + len(g.shared) + 2*elementBytes*len(g.topics)
 	if g.headcount() == 0 {
@@ -156,7 +159,9 @@ func (s *Shard) admitOffsets(name string, g *group, list map[topicPartition]*off
 	refused map[topicPartition]bool) {
 	priority, own := Extend, 0
 	if g == nil {
-		g, priority, own = new(group), Create, groupBytes+len(name)
+		g = new(group)
+		priority = Create
+		own = groupBytes + len(name)
 	}
 	for at, o := range list {
 		old := g.offsets.get(at)

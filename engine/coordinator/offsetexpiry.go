@@ -117,7 +117,10 @@ func (s *Shard) dropRecords(g *group, done func(error)) {
 	w.add(epochKey(g.name), nil)
 	err := s.appendWithDropped(g, w, func(err error) {
 		if err == nil && g.vacant() && len(g.offsets)+len(g.unwritten) == 0 {
-			g.stored, g.savedEpoch, g.assignedEpoch, g.epoch = nil, 0, 0, 0
+			g.stored = nil
+			g.savedEpoch = 0
+			g.assignedEpoch = 0
+			g.epoch = 0
 		}
 		s.schedule(g)
 		done(err)

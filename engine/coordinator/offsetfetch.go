@@ -75,7 +75,10 @@ func (s *Shard) topicOffsets(g *group, t *kmsg.OffsetFetchRequestGroupTopic,
 	rt.Topic = t.Topic
 	for _, p := range t.Partitions {
 		rp, at := kmsg.NewOffsetFetchResponseGroupTopicPartition(), topicPartition{t.Topic, p}
-		rp.Partition, rp.Offset, rp.LeaderEpoch, rp.Metadata = p, -1, -1, new(string)
+		rp.Partition = p
+		rp.Offset = -1
+		rp.LeaderEpoch = -1
+		rp.Metadata = new(string)
 		if stable && g != nil && len(g.staged[at]) > 0 {
 			rp.ErrorCode = codeUnstableOffset
 		} else if o := s.offsetAt(g, at, current); o != nil {

@@ -42,7 +42,9 @@ func (s *Shard) AppendPositions(list []Position) []Position {
 		reads, all := g.subscribed()
 		for p := range g.offsets.all {
 			if o := s.offsetAt(g, p, true); o != nil && o.at >= 0 && (at.Members == 0 || all || reads[p.topic]) {
-				at.Topic, at.Partition, at.Offset = p.topic, ids.Partition(p.partition), ids.Offset(o.at)
+				at.Topic = p.topic
+				at.Partition = ids.Partition(p.partition)
+				at.Offset = ids.Offset(o.at)
 				at.IdleMS = nowMS - o.changedMS
 				list = append(list, at)
 			}

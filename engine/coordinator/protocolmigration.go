@@ -88,9 +88,17 @@ func (s *Shard) upgrade(g *group, w *batch, now time.Time) error {
 	}
 	clear(g.pending)
 	rebalancing := g.phase != stable
-	g.members, g.consumers, g.phase, g.planned, g.stored = nil, consumers, empty, nil, nil
-	g.epoch, g.savedEpoch, g.assignedEpoch = g.generation, g.generation, g.generation
-	g.version, g.owners, g.assignor = s.cfg.Version(), nil, assignorDefault
+	g.members = nil
+	g.consumers = consumers
+	g.phase = empty
+	g.planned = nil
+	g.stored = nil
+	g.epoch = g.generation
+	g.savedEpoch = g.generation
+	g.assignedEpoch = g.generation
+	g.version = s.cfg.Version()
+	g.owners = nil
+	g.assignor = assignorDefault
 	g.setTopics(s.subscribedTopics(g))
 	if rebalancing || !g.holdsAll(g.topics) {
 		g.bump()
@@ -179,7 +187,11 @@ func (s *Shard) downgrade(g *group, w *batch) {
 		w.add(consumerKey(g.name, id), nil)
 	}
 	g.consumers, g.owners = nil, nil
-	g.epoch, g.savedEpoch, g.assignedEpoch, g.topics, g.ahead = 0, 0, 0, nil, false
+	g.epoch = 0
+	g.savedEpoch = 0
+	g.assignedEpoch = 0
+	g.topics = nil
+	g.ahead = false
 	g.phase, g.protocol, g.leader = stable, g.selectProtocol(), ""
 	g.stored = g.record(w.nowMS)
 	w.add(epochKey(g.name), nil)
@@ -230,7 +242,10 @@ func (s *Shard) joinConsumers(g *group, req *kmsg.JoinGroupRequest, incoming *me
 	if code != codeNone {
 		return refuse(code)
 	}
-	m.classic, m.client, m.lastSeen, m.away = newClassicState(incoming), incoming.client, incoming.lastSeen, false
+	m.classic = newClassicState(incoming)
+	m.client = incoming.client
+	m.lastSeen = incoming.lastSeen
+	m.away = false
 	changed := m.subscribe(&kmsg.ConsumerGroupHeartbeatRequest{
 		RebalanceTimeoutMillis: int32(incoming.rebalance.Milliseconds()), RackID: subscription.Rack,
 		SubscribedTopicNames: append([]string{}, subscription.Topics...), SubscribedTopicRegex: new(""),

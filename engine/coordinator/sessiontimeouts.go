@@ -34,7 +34,9 @@ func (s *Shard) handleDeadlines(g *group, now time.Time) {
 		}
 	case g.initial && g.grown && g.delayLeft > 0: // a member joined during the initial delay, so extend the delay
 		wait := min(s.cfg.Settings().InitialDelay, g.delayLeft)
-		g.joinDeadline, g.delayLeft, g.grown = now.Add(wait), g.delayLeft-wait, false
+		g.joinDeadline = now.Add(wait)
+		g.delayLeft -= wait
+		g.grown = false
 	default:
 		s.startGeneration(g, now)
 	}

@@ -73,7 +73,10 @@ func (s *Shard) Close() {
 
 // reset drops the shard's state, and returns its memory to the budgets. mu must be held.
 func (s *Shard) reset() {
-	s.groups, s.foreign, s.stagedIn, s.written = map[string]*group{}, map[string][]byte{}, nil, 0
+	s.groups = map[string]*group{}
+	s.foreign = map[string][]byte{}
+	s.stagedIn = nil
+	s.written = 0
 	s.cfg.OffsetMemory.Reset()
 	s.cfg.MemberMemory.Reset()
 }

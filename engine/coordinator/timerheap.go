@@ -52,7 +52,8 @@ func (s *Shard) schedule(g *group) {
 
 // review updates a group's size and its deadline, and deletes a group that has no state left. mu must be held.
 func (s *Shard) review(g *group) {
-	if s.prune(g); s.state != nil {
+	s.prune(g)
+	if s.state != nil {
 		return
 	}
 	s.measure(g)

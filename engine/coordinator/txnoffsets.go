@@ -42,7 +42,9 @@ type stagedKey struct {
 func (s *Shard) CommitInTransaction(ctx context.Context, req *kmsg.OffsetCommitRequest, producer ids.ProducerID,
 	epoch int16, verifiedMS int64) *kmsg.OffsetCommitResponse {
 	w := newBatch(s.cfg.NowMS())
-	w.producer, w.epoch, w.verifiedMS = producer, epoch, verifiedMS
+	w.producer = producer
+	w.epoch = epoch
+	w.verifiedMS = verifiedMS
 	return s.answerCommit(ctx, req, w)
 }
 

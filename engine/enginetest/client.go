@@ -195,7 +195,9 @@ func (c *Cluster) finishReads() {
 func (r *Latest) finish(res latestResult) {
 	c := r.n.c
 	r.cancel()
-	r.done, r.Index, r.Err = true, res.index, res.err
+	r.done = true
+	r.Index = res.index
+	r.Err = res.err
 	if r.Err == nil {
 		r.HW = r.m.Offsets().HighWatermark
 	}

@@ -71,7 +71,8 @@ func (s *Sim) fault() {
 	}
 	r := s.rng.IntN(total)
 	for _, m := range faultKinds {
-		if r -= m.weight; r >= 0 {
+		r -= m.weight
+		if r >= 0 {
 			continue
 		}
 		s.c.note("fault: %s", m.name)
@@ -305,7 +306,9 @@ func (s *Sim) clockJump() bool {
 
 // falseAlarm tells some or all nodes that another node is down, even if that node is running.
 func (s *Sim) falseAlarm() bool {
-	about, all, told := s.victim(), s.rng.IntN(2) == 0, false
+	about := s.victim()
+	all := s.rng.IntN(2) == 0
+	told := false
 	for _, n := range s.c.nodes {
 		if n.up && n != about && (all || s.rng.IntN(2) == 0) {
 			n.Suspect(about.id)

@@ -175,7 +175,9 @@ func (p *producer) acknowledged(x *sentBatch, u *Put) {
 		}
 		return
 	}
-	x.acked, x.base, p.known = true, u.Base, p.known || x.epoch == p.epoch
+	x.acked = true
+	x.base = u.Base
+	p.known = p.known || x.epoch == p.epoch
 	if p.wait != replica.WaitCommit {
 		return
 	}
@@ -242,7 +244,11 @@ func (p *producer) giveUp() {
 func (p *producer) restart() {
 	p.s.res.Unknown += len(p.open)
 	p.lost = append(p.lost, p.open...)
-	p.epoch, p.next, p.open, p.known, p.again = p.epoch+1, 0, nil, false, false
+	p.epoch++
+	p.next = 0
+	p.open = nil
+	p.known = false
+	p.again = false
 }
 
 // resend resends all unacknowledged batches in order, but only after all earlier attempts have ended.

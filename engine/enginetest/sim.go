@@ -222,7 +222,8 @@ func (s *Sim) createClients() {
 // play runs the simulation until it has done enough operations and faults, or until an invariant is violated.
 func (s *Sim) play() {
 	for s.res.Operations < s.cfg.Operations || s.faults() < s.cfg.Faults {
-		if s.step++; s.step > stepsMax {
+		s.step++
+		if s.step > stepsMax {
 			s.c.Violation("the simulation is stuck: only %d operations and %d faults after %d steps", s.res.Operations,
 				s.faults(), s.step)
 		}

@@ -153,7 +153,11 @@ func (g *Gossip) options() *memberlist.Config {
 	o := memberlist.DefaultLANConfig()
 	o.Name = g.self.name()
 	o.Transport, o.Logger = g.wire, g.logs.logger()
-	o.Delegate, o.Alive, o.Merge, o.Events, o.Ping = delegate{g}, delegate{g}, delegate{g}, delegate{g}, delegate{g}
+	o.Delegate = delegate{g}
+	o.Alive = delegate{g}
+	o.Merge = delegate{g}
+	o.Events = delegate{g}
+	o.Ping = delegate{g}
 	o.ProbeInterval, o.ProbeTimeout = g.cfg.ProbeInterval, min(g.cfg.ProbeInterval, probeWaitMax)/2
 	o.GossipInterval = g.cfg.NewsInterval
 	o.PushPullInterval, o.GossipToTheDeadTime = 30*g.cfg.ProbeInterval, 30*g.cfg.ProbeInterval
@@ -180,7 +184,8 @@ func (g *Gossip) run() {
 			repeats, repeatDue = announceRepeats, time.After(g.cfg.ProbeInterval)
 		case <-repeatDue:
 			g.updateMetadata()
-			if repeats--; repeats > 0 {
+			repeats--
+			if repeats > 0 {
 				repeatDue = time.After(g.cfg.ProbeInterval)
 			}
 		case <-load.C:
@@ -197,7 +202,10 @@ func (g *Gossip) run() {
 func (g *Gossip) Announce(i Info) error {
 	g.mu.Lock()
 	next := g.self
-	next.Directory, next.Kafka, next.Admin, next.Rack = i.Directory, i.Kafka, i.Admin, i.Rack
+	next.Directory = i.Directory
+	next.Kafka = i.Kafka
+	next.Admin = i.Admin
+	next.Rack = i.Rack
 	err := next.check()
 	if err == nil {
 		g.self = next

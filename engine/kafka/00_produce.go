@@ -168,7 +168,10 @@ func walkProduce(h header, body []byte, parts []producePart) (out produceBody, o
 			d.tags(flex)
 			if parts != nil && !d.bad {
 				p := &parts[out.parts]
-				p.topic, p.id, p.index, p.Data = name, id, index, records
+				p.topic = name
+				p.id = id
+				p.index = index
+				p.Data = records
 				if i == 0 {
 					p.first = int32(n)
 				}
@@ -202,7 +205,8 @@ func (c *conn) produce(h header, body []byte, bytes int) (p *produce, ok bool) {
 	}
 	walkProduce(h, body, p.parts)
 	c.rd.kept = true
-	if p.chargeAccount(); in.acks == 0 && !p.reserveAcks0() {
+	p.chargeAccount()
+	if in.acks == 0 && !p.reserveAcks0() {
 		p.charge.account().add(-p.bytes, 0)
 		c.closeFor(closedDrain) // no effect if the connection already has a reason for closing
 		return nil, false
@@ -419,9 +423,13 @@ func (p *produce) encode(o *out) {
 
 func (p *produce) encodePartition(o *out, d *producePart, lead *leaders) {
 	flex := p.flexible
-	base, start, stamped := ids.Offset(-1), ids.Offset(-1), int64(-1)
+	base := ids.Offset(-1)
+	start := ids.Offset(-1)
+	stamped := int64(-1)
 	if d.code == codeNone {
-		base, start, stamped = d.Base, d.LogStart, d.AppendTimeMS
+		base = d.Base
+		start = d.LogStart
+		stamped = d.AppendTimeMS
 	}
 	o.i32(int32(d.index))
 	o.i16(int16(d.code))

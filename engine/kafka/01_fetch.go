@@ -212,7 +212,10 @@ func (c *conn) runFetch(k *call) {
 func (c *conn) findFetch(f *fetch) {
 	f.dropBatches()
 	for _, p := range f.active {
-		p.code, p.delayError, p.preferred, p.diverged = codeNone, false, -1, partition.EpochEnd{Epoch: -1, End: -1}
+		p.code = codeNone
+		p.delayError = false
+		p.preferred = -1
+		p.diverged = partition.EpochEnd{Epoch: -1, End: -1}
 	}
 	c.authorizeFetch(f)
 	for _, p := range f.active {
@@ -239,7 +242,8 @@ func (p *fetchPart) find(f *fetch, b Backend, self ids.NodeID) {
 		p.unsubscribe()
 		f.ready.subscribe(p, new(subscription))
 	}
-	if p.check(f, self); p.follower && p.code == codeNone {
+	p.check(f, self)
+	if p.follower && p.code == codeNone {
 		p.sendBackIfStarving(b, self)
 	}
 }
@@ -272,7 +276,9 @@ const readTimeMax = time.Second
 // error does not force a response, because the error may clear while the Fetch waits.
 func (f *fetch) read() (bytes int, failed bool) {
 	f.full = false
-	misfits, began, late := 0, time.Now(), false
+	misfits := 0
+	began := time.Now()
+	late := false
 	for _, p := range f.active {
 		if p.code == codeNone {
 			left := f.maxBytes - bytes
@@ -359,7 +365,10 @@ func (f *fetch) dropBatches() {
 
 // encode writes the Fetch response. The output buffer refers to the record batches instead of copying them.
 func (f *fetch) encode(h header, c *conn, q quota, top code) {
-	v, flex, o, b := h.version, h.flexible, &c.wr.out, c.srv.cfg.Backend
+	v := h.version
+	flex := h.flexible
+	o := &c.wr.out
+	b := c.srv.cfg.Backend
 	bytes := 0
 	for _, p := range f.active {
 		bytes += p.res.Bytes

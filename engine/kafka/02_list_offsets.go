@@ -77,7 +77,10 @@ func handleListOffsets(c *conn, r kmsg.Request) kmsg.Response {
 		rt.Topic, rt.Partitions = t.Topic, make([]kmsg.ListOffsetsResponseTopicPartition, len(t.Partitions))
 		for j := range t.Partitions {
 			p, rp := &t.Partitions[j], &rt.Partitions[j]
-			rp.Partition, rp.Timestamp, rp.Offset, rp.LeaderEpoch = p.Partition, -1, -1, -1
+			rp.Partition = p.Partition
+			rp.Timestamp = -1
+			rp.Offset = -1
+			rp.LeaderEpoch = -1
 			if !c.wr.grant.allows(access.Topic, t.Topic) {
 				rp.ErrorCode = c.fail(codeTopicDenied)
 				continue
@@ -113,7 +116,9 @@ func (c *conn) listOffset(ctx context.Context, req *kmsg.ListOffsetsRequest, top
 	if err != nil {
 		return codeOfRead(err)
 	}
-	rp.Offset, rp.Timestamp, rp.LeaderEpoch = int64(t.Offset), t.TimestampMS, int32(t.Epoch)
+	rp.Offset = int64(t.Offset)
+	rp.Timestamp = t.TimestampMS
+	rp.LeaderEpoch = int32(t.Epoch)
 	return codeNone
 }
 

@@ -221,7 +221,9 @@ const (
 
 func topicMetadata(t Topic) kmsg.MetadataResponseTopic {
 	rt := kmsg.NewMetadataResponseTopic()
-	rt.Topic, rt.TopicID, rt.IsInternal = kmsg.StringPtr(t.Name), t.ID, t.Internal
+	rt.Topic = kmsg.StringPtr(t.Name)
+	rt.TopicID = t.ID
+	rt.IsInternal = t.Internal
 	rt.AuthorizedOperations = noOperations
 	rt.Partitions = make([]kmsg.MetadataResponseTopicPartition, len(t.Partitions))
 	for i := range t.Partitions {

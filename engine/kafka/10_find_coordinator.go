@@ -41,7 +41,9 @@ func handleFindCoordinator(c *conn, r kmsg.Request) kmsg.Response {
 	if req.Version < 4 {
 		one := c.coordinator(ctx, req.CoordinatorType, req.CoordinatorKey, coordinatorWait)
 		resp.ErrorCode, resp.ErrorMessage = one.ErrorCode, one.ErrorMessage
-		resp.NodeID, resp.Host, resp.Port = one.NodeID, one.Host, one.Port
+		resp.NodeID = one.NodeID
+		resp.Host = one.Host
+		resp.Port = one.Port
 		return resp
 	}
 	maxWait := coordinatorWait
@@ -57,7 +59,9 @@ func handleFindCoordinator(c *conn, r kmsg.Request) kmsg.Response {
 func (c *conn) coordinator(ctx context.Context, kind int8, key string,
 	maxWait time.Duration) kmsg.FindCoordinatorResponseCoordinator {
 	one := kmsg.NewFindCoordinatorResponseCoordinator()
-	one.Key, one.NodeID, one.Port = key, -1, -1
+	one.Key = key
+	one.NodeID = -1
+	one.Port = -1
 	refuse := func(e code, why string) kmsg.FindCoordinatorResponseCoordinator {
 		one.ErrorCode, one.ErrorMessage = c.fail(e), &why
 		return one
@@ -87,6 +91,8 @@ func (c *conn) coordinator(ctx context.Context, kind int8, key string,
 	if !c.readdress(&b) {
 		return refuse(codeCoordinatorNotAvailable, "the coordinator has no listener "+c.endpoint.Name)
 	}
-	one.NodeID, one.Host, one.Port = int32(b.ID), b.Host, b.Port
+	one.NodeID = int32(b.ID)
+	one.Host = b.Host
+	one.Port = b.Port
 	return one
 }

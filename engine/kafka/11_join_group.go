@@ -15,7 +15,9 @@ func handleJoinGroup(c *conn, r kmsg.Request) kmsg.Response {
 	s, e := c.shard(req.Group)
 	if e != 0 {
 		resp := req.ResponseKind().(*kmsg.JoinGroupResponse)
-		resp.ErrorCode, resp.Generation, resp.MemberID = e, -1, req.MemberID
+		resp.ErrorCode = e
+		resp.Generation = -1
+		resp.MemberID = req.MemberID
 		c.countError(e)
 		return resp
 	}

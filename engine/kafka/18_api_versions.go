@@ -40,7 +40,9 @@ func handleApiVersions(c *conn, r kmsg.Request) kmsg.Response {
 			continue
 		}
 		k := kmsg.NewApiVersionsResponseApiKey()
-		k.ApiKey, k.MinVersion, k.MaxVersion = int16(key), a.min, a.max
+		k.ApiKey = int16(key)
+		k.MinVersion = a.min
+		k.MaxVersion = a.max
 		if key == keyProduce {
 			k.MinVersion = 0
 		}

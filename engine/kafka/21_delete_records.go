@@ -58,7 +58,8 @@ func handleDeleteRecords(c *conn, r kmsg.Request) kmsg.Response {
 			wg.Go(func() {
 				waits.Take(waits.Role(kmsg.DeleteRecords))
 				start, err := part.DeleteRecords(ctx, ids.Offset(p.Offset))
-				if rp.ErrorCode = c.fail(codeOf(err)); err == nil {
+				rp.ErrorCode = c.fail(codeOf(err))
+				if err == nil {
 					rp.LowWatermark = int64(start)
 				}
 				<-slots

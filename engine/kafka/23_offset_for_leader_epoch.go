@@ -40,7 +40,9 @@ func handleEpochEnd(c *conn, r kmsg.Request) kmsg.Response {
 		for j := range t.Partitions {
 			p := &t.Partitions[j]
 			rp := kmsg.NewOffsetForLeaderEpochResponseTopicPartition()
-			rp.Partition, rp.LeaderEpoch, rp.EndOffset = p.Partition, -1, -1
+			rp.Partition = p.Partition
+			rp.LeaderEpoch = -1
+			rp.EndOffset = -1
 			part, e := c.leaderPartition(t.Topic, p.Partition, p.CurrentLeaderEpoch)
 			if !c.wr.grant.allows(access.Topic, t.Topic) {
 				e = codeTopicDenied

@@ -30,7 +30,9 @@ func handleAddPartitions(c *conn, r kmsg.Request) kmsg.Response {
 	j := txn.Join{ID: req.TransactionalID, Producer: producerOf(req.ProducerID, req.ProducerEpoch), Add: true}
 	checked, asked := e == txn.OK || e.Retriable(), newSeen()
 	for _, t := range req.Topics {
-		rt, topic, count := kmsg.AddPartitionsToTxnResponseTopic{Topic: t.Topic}, txn.Partitions{Topic: t.Topic}, 0
+		rt := kmsg.AddPartitionsToTxnResponseTopic{Topic: t.Topic}
+		topic := txn.Partitions{Topic: t.Topic}
+		count := 0
 		allowed := !checked || c.wr.grant.allows(access.Topic, t.Topic)
 		if checked {
 			topic.ID, count = c.srv.cfg.Transactions.Resolve(t.Topic)

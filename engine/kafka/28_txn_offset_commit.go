@@ -61,7 +61,9 @@ func plainCommit(req *kmsg.TxnOffsetCommitRequest) *kmsg.OffsetCommitRequest {
 	plain := kmsg.NewPtrOffsetCommitRequest()
 	plain.Version, plain.Group = apis[kmsg.OffsetCommit].max, req.Group
 	if req.Version >= 3 {
-		plain.Generation, plain.MemberID, plain.InstanceID = req.Generation, req.MemberID, req.InstanceID
+		plain.Generation = req.Generation
+		plain.MemberID = req.MemberID
+		plain.InstanceID = req.InstanceID
 	}
 	for _, t := range req.Topics {
 		pt := kmsg.OffsetCommitRequestTopic{Topic: t.Topic}
@@ -89,7 +91,8 @@ func (c *conn) commitInTransaction(ctx context.Context, s *coordinator.Shard, re
 		if joined == txn.OK {
 			return s.CommitInTransaction(ctx, plain, producer.ID, producer.Epoch, startMS)
 		}
-		if e = codeOf(verificationError(joined, req.Version >= commitAbortable)); joined.Retriable() {
+		e = codeOf(verificationError(joined, req.Version >= commitAbortable))
+		if joined.Retriable() {
 			e = codeCoordinatorNotAvailable
 		}
 	}

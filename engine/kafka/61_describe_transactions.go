@@ -79,8 +79,11 @@ func handleDescribeTransactions(c *conn, r kmsg.Request) kmsg.Response {
 		if e == txn.OK {
 			state, e = s.Describe(ctx, id)
 		}
-		if one.ErrorCode = c.fail(code(e)); e == txn.OK {
-			one.State, one.TimeoutMillis, one.StartTimestamp = string(state.Phase), state.TimeoutMS, state.StartMS
+		one.ErrorCode = c.fail(code(e))
+		if e == txn.OK {
+			one.State = string(state.Phase)
+			one.TimeoutMillis = state.TimeoutMS
+			one.StartTimestamp = state.StartMS
 			one.ProducerID, one.ProducerEpoch = int64(state.Producer.ID), state.Producer.Epoch
 			one.Topics = c.visibleTopics(state.Topics)
 		}
@@ -117,7 +120,8 @@ func handleListTransactions(c *conn, r kmsg.Request) kmsg.Response {
 	if err != nil {
 		e = txn.Code(codeInvalidRegex)
 	}
-	if resp.ErrorCode = c.fail(code(e)); e != txn.OK {
+	resp.ErrorCode = c.fail(code(e))
+	if e != txn.OK {
 		return resp
 	}
 	pattern.Longest()

@@ -102,8 +102,13 @@ func (c *conn) describeTopic(name string, from int32, limit int) (out kmsg.Descr
 	rest := seen.Partitions[min(int(from), len(seen.Partitions)):]
 	for _, p := range rest[:min(limit, len(rest))] {
 		rp := kmsg.NewDescribeTopicPartitionsResponseTopicPartition()
-		rp.ErrorCode, rp.Partition, rp.LeaderID, rp.LeaderEpoch = p.ErrorCode, p.Partition, p.Leader, p.LeaderEpoch
-		rp.Replicas, rp.ISR, rp.OfflineReplicas = p.Replicas, p.ISR, p.OfflineReplicas
+		rp.ErrorCode = p.ErrorCode
+		rp.Partition = p.Partition
+		rp.LeaderID = p.Leader
+		rp.LeaderEpoch = p.LeaderEpoch
+		rp.Replicas = p.Replicas
+		rp.ISR = p.ISR
+		rp.OfflineReplicas = p.OfflineReplicas
 		rp.EligibleLeaderReplicas, rp.LastKnownELR = []int32{}, []int32{} // the Java client fails on null
 		out.Partitions = append(out.Partitions, rp)
 	}

@@ -105,7 +105,9 @@ func newConn(s *Server, nc net.Conn, e *Endpoint) *conn {
 	}
 	if e.TLS != nil {
 		secure := tlsconn.Server(nc, e.TLS)
-		c.nc, c.rd.socket, c.wr.socket = secure, secure, secure
+		c.nc = secure
+		c.rd.socket = secure
+		c.wr.socket = secure
 	} else {
 		c.rd.socket, c.wr.socket = socket.NewReader(nc), socket.NewWriter(nc)
 	}

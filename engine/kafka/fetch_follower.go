@@ -107,7 +107,9 @@ func nearest(v *PartitionView, near [2][]ids.NodeID) ids.NodeID {
 // check determines whether this node may serve p, as leader or follower, in the epoch that the client expects. It sets
 // p.code accordingly.
 func (p *fetchPart) check(f *fetch, self ids.NodeID) {
-	p.code, p.follower, p.delayError = checkLeader(p.part, self, p.epoch), false, false
+	p.code = checkLeader(p.part, self, p.epoch)
+	p.follower = false
+	p.delayError = false
 	if p.code == codeNotLeader && f.anyReplica {
 		p.code, p.follower = codeNone, true
 	}

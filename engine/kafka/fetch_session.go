@@ -82,11 +82,16 @@ func (c *conn) joinSession(f *fetch) code {
 	case s.byID != f.byID:
 		return codeSessionTopicID
 	}
-	f.session, f.ready, f.active, f.incremental = s, s.ready, s.active, true
+	f.session = s
+	f.ready = s.ready
+	f.active = s.active
+	f.incremental = true
 	fits := c.addToSession(f)
-	if s.forget(f); !fits || len(s.parts) == 0 {
+	s.forget(f)
+	if !fits || len(s.parts) == 0 {
 		c.closeSession()
-		if f.session, f.active = nil, nil; !fits {
+		f.session, f.active = nil, nil
+		if !fits {
 			return codeSessionNotFound
 		}
 		return codeNone
@@ -108,7 +113,9 @@ func (c *conn) openSession(f *fetch) bool {
 	}
 	s := &fetchSession{id: int32(c.srv.sessionIDs.Add(1)%math.MaxInt32) + 1, epoch: 1, byID: f.byID,
 		committed: f.committed, byKey: make(map[sessionKey]*fetchPart, len(f.parts)), ready: newReadyList()}
-	c.wr.fetchSession, f.session, f.ready = s, s, s.ready
+	c.wr.fetchSession = s
+	f.session = s
+	f.ready = s.ready
 	c.srv.count.sessions.Add(1)
 	if !c.addToSession(f) || len(s.parts) != len(f.parts) {
 		c.closeSession()
@@ -139,7 +146,10 @@ func (c *conn) addToSession(f *fetch) bool {
 				reported: &reported{-1, -1, -1}}
 			s.bytes, s.byKey[key], s.parts = s.bytes+more, p, append(s.parts, p)
 		}
-		p.offset, p.epoch, p.lastEpoch, p.max = named.offset, named.epoch, named.lastEpoch, named.max
+		p.offset = named.offset
+		p.epoch = named.epoch
+		p.lastEpoch = named.lastEpoch
+		p.max = named.max
 		f.activate(p)
 	}
 	return true

@@ -63,7 +63,9 @@ func (p *fetchPart) unsubscribe() {
 		return
 	}
 	s.part.Unsubscribe(s)
-	s.of, p.sub, p.notified = nil, nil, false
+	s.of = nil
+	p.sub = nil
+	p.notified = false
 }
 
 // drain empties the list, and passes its partitions to the callback.
@@ -140,7 +142,8 @@ func (c *conn) waitFetch(f *fetch, end time.Duration) {
 	if f.session == nil {
 		f.subscribeAll()
 		defer f.unsubscribeAll()
-		if c.findFetch(f); f.enough(c.readFetch(f, end)) { // a commit may have preceded the subscription
+		c.findFetch(f)
+		if f.enough(c.readFetch(f, end)) { // a commit may have preceded the subscription
 			return
 		}
 	}
@@ -156,7 +159,8 @@ func (c *conn) waitFetch(f *fetch, end time.Duration) {
 		if !f.incremental { // the size limits apply in the order of the response
 			slices.SortFunc(f.active, func(a, b *fetchPart) int { return int(a.place - b.place) })
 		}
-		if c.findFetch(f); f.enough(c.readFetch(f, end)) {
+		c.findFetch(f)
+		if f.enough(c.readFetch(f, end)) {
 			return
 		}
 	}
@@ -195,7 +199,8 @@ func (c *conn) staysShort(f *fetch, p *fetchPart) bool {
 		return false
 	}
 	bytes, known := p.sub.part.Unread(p.offset, f.committed)
-	if p.check(f, c.srv.self); !known || p.code != codeNone || bytes > int64(p.max) {
+	p.check(f, c.srv.self)
+	if !known || p.code != codeNone || bytes > int64(p.max) {
 		return false
 	}
 	f.unread, p.unread = f.unread+int(bytes)-int(p.unread), int32(bytes)

@@ -48,7 +48,8 @@ func (c *conn) noteLookup(key int16) {
 		*l = lookups{}
 		return
 	}
-	if l.count++; l.count == 1 {
+	l.count++
+	if l.count == 1 {
 		l.first = c.srv.now()
 	}
 	if l.count >= lookupsMax && c.srv.now()-l.first >= lookupsTimeMin {

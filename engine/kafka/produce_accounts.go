@@ -179,7 +179,8 @@ func (c *conn) targetOf(frame []byte) (t target) {
 		first.topic = d.str(h.flexible)
 	}
 	partitions := d.size(h.flexible, 4)
-	if first.index = ids.Partition(d.i32()); !d.bad {
+	first.index = ids.Partition(d.i32())
+	if !d.bad {
 		t.account = c.findAccount(h.version, &first)
 	}
 	several := topics > 1 || partitions > 1
@@ -207,7 +208,8 @@ func (p *produce) chargeAccount() {
 		return
 	}
 	k := &charge{all: p.bytes, left: len(p.parts)}
-	if k.accounts = k.one[:]; len(p.parts) > 1 {
+	k.accounts = k.one[:]
+	if len(p.parts) > 1 {
 		k.accounts = make([]account, len(p.parts))
 	}
 	mayRefuse := p.acks != 0 && b.free()+p.bytes < b.limit()/refuseFreeShare

@@ -139,7 +139,9 @@ func (c *conn) flush() bool {
 	if len(c.wr.bufs) == 0 {
 		return true
 	}
-	all, total, fetched := c.wr.bufs, c.wr.total, c.wr.fetched > 0
+	all := c.wr.bufs
+	total := c.wr.total
+	fetched := c.wr.fetched > 0
 	err := c.send(all)
 	c.wr.reset(all)
 	c.releaseFetched()

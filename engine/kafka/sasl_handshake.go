@@ -180,7 +180,9 @@ func (c *conn) login(k *call) bool {
 			if !s.pending && c.wait.timer != nil {
 				c.wait.timer.Reset(c.srv.cfg.LoginTimeout)
 			}
-			s.pending, s.mechanism, s.bare = true, req.Mechanism, req.Version == 0
+			s.pending = true
+			s.mechanism = req.Mechanism
+			s.bare = req.Version == 0
 			s.exchange = c.srv.cfg.Guard.Login(req.Mechanism, c.who.Load().Host)
 		}
 	case *kmsg.SASLAuthenticateRequest:
@@ -217,7 +219,10 @@ func (c *conn) step(message []byte) ([]byte, error) {
 	if who != nil {
 		c.who.Store(who)
 		c.endLoginWait()
-		s.pending, s.frames, s.exchange, s.bare = false, 0, nil, false
+		s.pending = false
+		s.frames = 0
+		s.exchange = nil
+		s.bare = false
 		if lifetime := c.srv.cfg.SessionLifetime; lifetime > 0 {
 			s.ends = c.srv.now() + lifetime
 		}

@@ -252,7 +252,8 @@ func (v View) TopicSettings(t *Topic) Settings {
 		FutureMS:          max(get("message.timestamp.after.max.ms").Int(), 1), // 0 would mean no limit
 		PastMS:            max(get("message.timestamp.before.max.ms").Int(), 1),
 	}
-	if s.CleanInSteps = v.Image.Level() >= LevelSteps; v.Image.Level() >= LevelBudgets {
+	s.CleanInSteps = v.Image.Level() >= LevelSteps
+	if v.Image.Level() >= LevelBudgets {
 		s.ProducerExpiryMS = v.Broker(producerExpiryKey).Int()
 	}
 	policy := get("cleanup.policy").Value
@@ -263,13 +264,17 @@ func (v View) TopicSettings(t *Topic) Settings {
 		s.MaxCompactionLagMS = get("max.compaction.lag.ms").Int()
 	}
 	if !slices.Contains(splitList(policy), "delete") {
-		s.CompactOnly, s.RetentionMS, s.RetentionBytes = true, -1, -1
+		s.CompactOnly = true
+		s.RetentionMS = -1
+		s.RetentionBytes = -1
 	}
 	if get(RestoreKey).Value != "" {
 		s.Compact, s.CompactOnly = false, false
 		// The restored records were accepted once already, so the topic's size limit does not apply to them. No record
 		// may expire before the restore is complete.
-		s.Restoring, s.RetentionMS, s.RetentionBytes = !mutant.RestoreOpen.On(), -1, -1
+		s.Restoring = !mutant.RestoreOpen.On()
+		s.RetentionMS = -1
+		s.RetentionBytes = -1
 		s.MaxMessageBytes = int(cmp.Or(v.BatchBytesMax, math.MaxInt32))
 	}
 	return s

@@ -304,7 +304,9 @@ func decodeImage(b []byte) (*Image, []appliedRequest, error) {
 			return nil, nil, fmt.Errorf("%w: snapshot: %w", ErrCorrupt, err)
 		}
 	}
-	m.nextGroup, m.nextReplica, m.nextProducer = s.NextGroup, s.NextReplica, s.NextProducer
+	m.nextGroup = s.NextGroup
+	m.nextReplica = s.NextReplica
+	m.nextProducer = s.NextProducer
 	if s.V != m.Level() || m.nextGroup <= ids.MetadataGroup || m.nextReplica == 0 || m.nextProducer < 0 ||
 		len(s.Remembered) > RememberedMax {
 		return nil, nil, fmt.Errorf("%w: the snapshot's version or counters are out of range", ErrCorrupt)

@@ -52,7 +52,9 @@ func (r *Readmit) apply(d *draft, _ int64) outcome {
 		return refuse(ErrMoving, "node %d: %s", r.Node, strings.Join(moving, ", "))
 	}
 	b := *old
-	b.Directory, b.Fenced, b.Draining = r.Directory, true, true
+	b.Directory = r.Directory
+	b.Fenced = true
+	b.Draining = true
 	if d.Level() >= LevelSites && len(d.HeldBy(r.Node)) == 0 {
 		b.New = !b.Emptied
 	}
@@ -123,7 +125,9 @@ func (l *nameList) add(name string) {
 // neededForMajority reports whether node n is a voter in list and the other voters are not a majority. The last
 // argument lists the replicas whose replacement has not joined yet. Their nodes do not count towards the majority.
 func neededForMajority(list []Replica, n ids.NodeID, lost []Replica) bool {
-	voters, others, votes := 0, 0, false
+	voters := 0
+	others := 0
+	votes := false
 	for _, r := range list {
 		switch {
 		case r.Node == n:

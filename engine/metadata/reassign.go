@@ -138,7 +138,13 @@ func (p Partition) finishMove() Partition {
 	if slices.Equal(list, p.Initial) {
 		p.Initial = nil
 	}
-	p.Replicas, p.Target, p.Base, p.Adding, p.Removing, p.Lost, p.Move = list, nil, nil, nil, nil, nil, 0
+	p.Replicas = list
+	p.Target = nil
+	p.Base = nil
+	p.Adding = nil
+	p.Removing = nil
+	p.Lost = nil
+	p.Move = 0
 	if len(list) >= p.Wanted {
 		p.Wanted = 0
 	}

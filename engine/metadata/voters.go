@@ -56,7 +56,10 @@ func (m *Image) chooseVoters(list []Replica) (voters []ids.NodeID) {
 	}
 	racks, sites := map[string]int{}, map[string]int{}
 	rank := func(n ids.NodeID) [4]int {
-		down, near, taken, fresh := 1, 0, 0, 1
+		down := 1
+		near := 0
+		taken := 0
+		fresh := 1
 		if b := m.brokers[n]; b != nil {
 			if !b.Fenced {
 				down = 0

@@ -151,12 +151,17 @@ func (w *worker) queueBacklog(g *Group, m *raftpb.Message) bool {
 		return false // Raft rejects an append that leaves a gap
 	case len(m.Entries) == 0:
 	case q.count > 0 && m.Term == q.term && m.Index >= q.after && last == q.last: // the leader repeats a probe
-		m.Index, m.LogTerm, m.Entries = last, m.Entries[len(m.Entries)-1].Term, nil
+		m.Index = last
+		m.LogTerm = m.Entries[len(m.Entries)-1].Term
+		m.Entries = nil
 		m.Reject = false
 	default:
-		q.term, q.after, q.last = m.Term, m.Index, last
+		q.term = m.Term
+		q.after = m.Index
+		q.last = last
 	}
-	if q.count++; m.Reject {
+	q.count++
+	if m.Reject {
 		q.marked++
 	}
 	w.backlog.messages, w.backlog.bytes = append(w.backlog.messages, message{g, *m}), w.backlog.bytes+transport.Size(m)
@@ -193,7 +198,9 @@ func (w *worker) stepBacklog() (bytes int64) {
 				part := *m
 				part.Entries = m.Entries[:n:n]
 				b.bytes -= transport.Size(m)
-				m.Index, m.LogTerm, m.Entries = m.Entries[n-1].Index, m.Entries[n-1].Term, m.Entries[n:]
+				m.Index = m.Entries[n-1].Index
+				m.LogTerm = m.Entries[n-1].Term
+				m.Entries = m.Entries[n:]
 				b.bytes += transport.Size(m)
 				bytes += w.stepMessage(g, &part)
 			}
@@ -230,7 +237,8 @@ func (b *backlogQueue) moveToFront(g *Group) {
 // stepQueued passes a queued message to Raft. The caller removes the message from the queue.
 func (w *worker) stepQueued(g *Group, m *raftpb.Message) int64 {
 	w.backlog.bytes -= transport.Size(m)
-	if g.queued.count--; m.Reject {
+	g.queued.count--
+	if m.Reject {
 		g.queued.marked--
 	}
 	return w.stepMessage(g, m)

@@ -148,7 +148,8 @@ func (d *Directory[T]) Remove(id ids.TopicID, p ids.Partition) {
 		return
 	}
 	(*t.parts.Load())[p].Store(nil)
-	if t.live--; t.live == 0 {
+	t.live--
+	if t.live == 0 {
 		d.byID.remove(hashID(id), t)
 		d.byName.remove(maphash.String(d.seed, t.name), t)
 	}

@@ -111,7 +111,8 @@ func (l *groupLog) dropHeadsFrom(index ids.LogIndex) {
 	for i := n; i < len(l.heads); i++ {
 		l.tail.headBytes -= l.heads[i].bytes()
 	}
-	if l.heads = slices.Delete(l.heads, n, len(l.heads)); n == 0 {
+	l.heads = slices.Delete(l.heads, n, len(l.heads))
+	if n == 0 {
 		l.heads = nil
 	}
 }

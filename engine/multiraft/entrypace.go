@@ -24,7 +24,9 @@ type entryPace struct {
 
 // mustRest reports whether the worker is ahead of Config.EntryRate. If so, it schedules the next check.
 func (w *worker) mustRest() bool {
-	p, rate, records := &w.pace, w.m.cfg.EntryRate()/float64(w.m.cfg.Workers), w.counts.records.Load()
+	p := &w.pace
+	rate := w.m.cfg.EntryRate() / float64(w.m.cfg.Workers)
+	records := w.counts.records.Load()
 	added := float64(records - p.counted)
 	p.counted = records
 	if math.IsInf(rate, 1) || w.closing || w.out.ProposeMax == 0 || w.pollTicker != nil {

@@ -126,7 +126,9 @@ func (w *worker) sendAppend(g *Group, p *peer, m *raftpb.Message) {
 		(len(p.backlog.waiting) > 0 || !p.backlog.hasRoom(w.diskWindow(), 0))
 	switch {
 	case continues:
-		m.Index, m.LogTerm, m.Entries = l.held.Index, l.held.LogTerm, nil
+		m.Index = l.held.Index
+		m.LogTerm = l.held.LogTerm
+		m.Entries = nil
 		*l.held = *m
 	case len(p.waiting) == 0 && w.hasRoom(p) && !waitsForBacklog, dataBytes(m.Entries) == 0, g.fromDisk(m):
 		l.held = nil
@@ -214,7 +216,8 @@ func (g *Group) refund(m *raftpb.Message) {
 func (w *worker) tickPeers() {
 	for _, node := range w.order {
 		p := w.peers[node]
-		if p.backlog.silent++; p.sent != p.acked {
+		p.backlog.silent++
+		if p.sent != p.acked {
 			p.silent++
 			p.probe = p.probe || p.silent%probeTicks == 0
 		}
@@ -286,7 +289,9 @@ func (w *worker) resumeLink(l *link) {
 		return
 	default: // the follower must catch up from the disk
 		g.rep.Unreachable(ids.ReplicaID(l.to))
-		l.last, l.next, l.rewound = lo-1, lo, true
+		l.last = lo - 1
+		l.next = lo
+		l.rewound = true
 		return
 	}
 	m := *held

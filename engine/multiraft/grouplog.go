@@ -208,7 +208,8 @@ func (l *groupLog) fitting(k int, lo, hi ids.LogIndex, bytesMax int64) ids.LogIn
 	for i := lo; i < hi; k++ {
 		r := &l.runs[k]
 		for first, end := r.first(), min(hi, r.end()); i < end; i++ {
-			if bytesMax -= int64(len(r.entries[i-first].Data)); bytesMax < 0 {
+			bytesMax -= int64(len(r.entries[i-first].Data))
+			if bytesMax < 0 {
 				return max(i, lo+1)
 			}
 		}

@@ -84,7 +84,10 @@ func (l *groupLog) cut(first ids.LogIndex, prev ids.Term) {
 func (l *groupLog) Reset(index ids.LogIndex, term ids.Term) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.first, l.prev, l.last, l.lastTerm = index+1, term, index, term
+	l.first = index + 1
+	l.prev = term
+	l.last = index
+	l.lastTerm = term
 	l.gen++
 	l.dropHeadsFrom(0)
 	if n := len(l.runs); n > 0 {

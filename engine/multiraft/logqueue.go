@@ -40,7 +40,8 @@ func (w *worker) stepControl(in *inbox) {
 		}
 		return isControl(&m)
 	}
-	if w.unstepped = append(w.unstepped, in.messages...); in.tick || len(in.messages) > 0 {
+	w.unstepped = append(w.unstepped, in.messages...)
+	if in.tick || len(in.messages) > 0 {
 		w.unstepped = slices.DeleteFunc(w.unstepped, step)
 	}
 	if in.tick {

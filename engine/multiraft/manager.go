@@ -140,14 +140,19 @@ func (m *Manager) register(g *Group) (*Group, error) {
 func (g *Group) open(sm replica.StateMachine) error {
 	cfg := g.m.cfg.Replica
 	cfg.Group, cfg.ID, cfg.ReadSeed = g.spec.Group, g.spec.Replica, g.m.started^g.m.reopens.Load()<<48
-	cfg.Voters, cfg.Learners, cfg.Take, cfg.Members = nil, nil, nil, g.spec.Conf
+	cfg.Voters = nil
+	cfg.Learners = nil
+	cfg.Take = nil
+	cfg.Members = g.spec.Conf
 	cfg.Since, cfg.Term = g.spec.Since, g.spec.Term
 	if g.m.cfg.Floor != nil {
 		if floor, ok := g.m.cfg.Floor(g.spec.Group); ok {
 			cfg.Floor, cfg.Term = floor.End, max(cfg.Term, floor.Term+1)
 		}
 	}
-	cfg.CatchUp, cfg.VotePromise, cfg.Clock = (*catchUp)(g), g.spec.VotePromise, g.m.cfg.Clock
+	cfg.CatchUp = (*catchUp)(g)
+	cfg.VotePromise = g.spec.VotePromise
+	cfg.Clock = g.m.cfg.Clock
 	cfg.Sites = g.spec.Sites
 	if g.spec.Snapshots != nil {
 		cfg.Take = g.spec.Snapshots.Take

@@ -181,7 +181,8 @@ func (l *MemoryLog) Read(stream, lo, hi uint64, maxBytes int64) ([]wal.Record, e
 	var out []wal.Record
 	bytes := int64(0)
 	for _, rec := range s.entries[lo-s.first : hi-s.first] {
-		if bytes += int64(len(rec.Data)); len(out) > 0 && bytes > maxBytes {
+		bytes += int64(len(rec.Data))
+		if len(out) > 0 && bytes > maxBytes {
 			break
 		}
 		out = append(out, rec)

@@ -127,7 +127,9 @@ func (c *catchUp) buffered(lo, hi ids.LogIndex, bytesMax int64) ([]raftpb.Entry,
 		}
 		c.m.catchUpLimiter.Settle(bytes, bytes)
 	}
-	win.limit, win.chunk, win.idle = hi, bytesMax, 0
+	win.limit = hi
+	win.chunk = bytesMax
+	win.idle = 0
 	win.waiting = len(out) == 0
 	if win.waiting && win.err != nil {
 		w.dropWindow(win)
@@ -187,7 +189,8 @@ func (w *worker) dropWindows(g *Group) {
 // expireWindows is called at each tick, and drops the read-ahead buffers that Raft has stopped using.
 func (w *worker) expireWindows() {
 	w.ahead.windows = slices.DeleteFunc(w.ahead.windows, func(win *window) bool {
-		if win.idle++; win.idle > windowIdleTicks && !win.dropped && win != w.ahead.reading {
+		win.idle++
+		if win.idle > windowIdleTicks && !win.dropped && win != w.ahead.reading {
 			w.dropWindow(win)
 		}
 		return win.dropped
@@ -271,8 +274,12 @@ func (w *worker) read(win *window, limited bool) {
 	if limited {
 		class = iosched.CatchUp
 	}
-	log, lo, bytesMax := win.group.log, win.end(), win.chunk
-	hi, first, front := (*catchUp)(win.group).Clip(lo, win.limit), log.first, log.front()
+	log := win.group.log
+	lo := win.end()
+	bytesMax := win.chunk
+	hi := (*catchUp)(win.group).Clip(lo, win.limit)
+	first := log.first
+	front := log.front()
 	w.m.background.Go(func() {
 		entries, err := log.storedEntries(class, lo, hi, first, front, bytesMax)
 		if limited {
@@ -285,7 +292,8 @@ func (w *worker) read(win *window, limited bool) {
 // endRead stores the result of a disk read, which began at index lo, in the read-ahead buffer.
 func (w *worker) endRead(win *window, lo ids.LogIndex, entries []raftpb.Entry, err error) {
 	g := win.group
-	if win.queued = false; win.exempt {
+	win.queued = false
+	if win.exempt {
 		w.ahead.readingExempt = nil
 	} else {
 		w.ahead.reading = nil

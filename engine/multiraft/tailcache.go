@@ -92,7 +92,8 @@ func (t *tailCache) add(r tailRun) {
 // noteClosed removes the runs of closed groupLogs from the queues, because a run keeps its groupLog and the group's
 // Cold store in memory. It waits for enough closed logs that each costs a constant amount of work.
 func (t *tailCache) noteClosed() {
-	if t.closed++; t.closed*runsPerClosed < len(t.led.runs)+len(t.followed.runs)+len(t.heads.runs) {
+	t.closed++
+	if t.closed*runsPerClosed < len(t.led.runs)+len(t.followed.runs)+len(t.heads.runs) {
 		return
 	}
 	t.closed = 0
@@ -117,7 +118,8 @@ func (q *runQueue) pop() tailRun {
 	r := q.runs[q.popped]
 	q.runs[q.popped] = tailRun{}
 	q.bytes -= int64(r.bytes)
-	if q.popped++; q.popped > len(q.runs)/2 {
+	q.popped++
+	if q.popped > len(q.runs)/2 {
 		n := copy(q.runs, q.runs[q.popped:])
 		clear(q.runs[n:])
 		q.runs, q.popped = q.runs[:n], 0

@@ -126,7 +126,8 @@ func (w *worker) tick() {
 		if g.unelected {
 			w.unelected++
 		}
-		if g.ticksDue++; g.ticksDue < stride {
+		g.ticksDue++
+		if g.ticksDue < stride {
 			keep = append(keep, g)
 			continue
 		}

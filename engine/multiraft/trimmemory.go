@@ -18,7 +18,9 @@ func (m *Manager) TrimMemory() {
 // trimMemory frees the worker's reusable slices. It runs between two iterations of the worker's loop.
 func (w *worker) trimMemory() {
 	w.trimming = false
-	w.in, w.free, w.touched = inbox{}, nil, nil
+	w.in = inbox{}
+	w.free = nil
+	w.touched = nil
 	w.out.Records = slices.Clone(w.out.Records)
 	w.box.trimMemory()
 	w.sendNotices()

@@ -53,7 +53,10 @@ func (b *batch) clear() {
 	clear(b.calls)
 	clear(b.traces)
 	b.traces = b.traces[:0]
-	b.append.Records, b.stored, b.calls, b.err = b.append.Records[:0], b.stored[:0], b.calls[:0], nil
+	b.append.Records = b.append.Records[:0]
+	b.stored = b.stored[:0]
+	b.calls = b.calls[:0]
+	b.err = nil
 }
 
 func (w *worker) recycle(b *batch) {

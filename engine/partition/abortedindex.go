@@ -120,7 +120,8 @@ func (p *Partition) abortedIn(from, to ids.Offset) (out []Aborted, err error) {
 			return nil, err
 		}
 		d := decoder{b: body}
-		if add(d.aborted(), max(from, l.from)); d.short {
+		add(d.aborted(), max(from, l.from))
+		if d.short {
 			return nil, fmt.Errorf("%w: log entry %d holds an incomplete list of transactions", ErrDamaged, l.index)
 		}
 	}

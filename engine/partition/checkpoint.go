@@ -69,7 +69,8 @@ func (p *Partition) State() []byte {
 		b = binary.BigEndian.AppendUint32(b, uint32(e.epoch))
 		b = binary.BigEndian.AppendUint64(b, uint64(e.start))
 	}
-	if b = t.encode(b, p.extended); p.extended {
+	b = t.encode(b, p.extended)
+	if p.extended {
 		b = p.appendExtension(b)
 	}
 	return binary.BigEndian.AppendUint32(b, crc32c.Checksum(b))
@@ -167,7 +168,10 @@ func openState(b []byte) (*decoder, error) {
 
 // decode reads one producer from a checkpoint and adds it to the table as the most recently active producer.
 func (t *producers) decode(d *decoder, extended bool) {
-	id, seen, epoch, n := ids.ProducerID(d.u64()), int64(d.u64()), int16(d.u16()), d.u8()
+	id := ids.ProducerID(d.u64())
+	seen := int64(d.u64())
+	epoch := int16(d.u16())
+	n := d.u8()
 	if _, known := t.slots[id]; known || id < 0 || epoch < 0 || n == 0 && !extended || n > rememberedBatches {
 		d.bad, d.b = true, nil
 		d.short = true

@@ -82,7 +82,9 @@ func (p *Partition) restoreExtension(d *decoder) {
 		p.aborted.lists = append(p.aborted.lists, abortedList{ids.LogIndex(d.varint()), offset(), offset(), offset()})
 	}
 	p.aborted.recent = d.aborted()
-	horizon, tombstoneMS, dirty := offset(), d.varint(), d.varint()
+	horizon := offset()
+	tombstoneMS := d.varint()
+	dirty := d.varint()
 	g := wholeGeneration(horizon, d.pieces(), tombstoneMS)
 	p.dirtyBytes, p.unfinished, p.generation = dirty, d.pieces(), g
 	for n := d.count(2); n > 0; n-- {

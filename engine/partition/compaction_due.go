@@ -82,7 +82,8 @@ func (g *generation) needsRewrite(s *Settings, c *Situation, start ids.Offset) b
 	for _, r := range g.rangesFrom(start) {
 		var bytes int64
 		for ; len(pieces) > 0 && pieces[0].end <= r.end; pieces = pieces[1:] {
-			if bytes += pieces[0].bytes; c.moves(pieces[0].index, start, pieces[0].original()) {
+			bytes += pieces[0].bytes
+			if c.moves(pieces[0].index, start, pieces[0].original()) {
 				return true
 			}
 			start = pieces[0].end

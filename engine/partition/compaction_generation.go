@@ -219,7 +219,8 @@ func (p *Partition) cleanedByTime(g *generation, ms int64, from ids.Offset) (fou
 				return !ok
 			})
 		}
-		if from = piece.end; ok || err != nil {
+		from = piece.end
+		if ok || err != nil {
 			break
 		}
 	}
@@ -265,7 +266,9 @@ func later(a, b TimedOffset) TimedOffset {
 // so their sizes are scaled to add up to the uncleaned bytes at most.
 func (p *Partition) withGeneration(files []LogFile) (out []LogFile) {
 	p.mu.Lock()
-	g, start, dirty := p.generation, p.start, p.dirtyBytes
+	g := p.generation
+	start := p.start
+	dirty := p.dirtyBytes
 	p.mu.Unlock()
 	if g.horizon <= start {
 		return files

@@ -17,7 +17,10 @@ func (w *window) examine(u *unit) error {
 			}
 			continue
 		}
-		left, all, dead, previousDead := in.Records, 0, 0, false
+		left := in.Records
+		all := 0
+		dead := 0
+		previousDead := false
 		err := eachRecord(b.data, w.round.inflated, func(r *Record) {
 			left, all = left-1, all+len(r.rest)
 			removed := w.judge(u, r, b.cleanedMS, last && left == 0)
@@ -64,7 +67,8 @@ func (w *window) judge(u *unit, r *Record, cleanedMS int64, last bool) (removed 
 	}
 	expired := w.PastMS-cleanedMS >= w.round.settings.DeleteRetentionMS && !u.original() ||
 		mutant.DropTombstones.On()
-	if u.urgent = u.urgent || expired || u.original(); !expired { // only a carrier can store a tombstone's date
+	u.urgent = u.urgent || expired || u.original()
+	if !expired { // only a carrier can store a tombstone's date
 		u.tombstoneMS = earliest(u.tombstoneMS, max(cleanedMS, 1))
 	}
 	return expired

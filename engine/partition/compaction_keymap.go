@@ -59,7 +59,8 @@ func (m *keyMap) find(key []byte) (*keySlot, keySlot) {
 		if s := &m.slots[i]; s.after == 0 || s.hash == want.hash && s.check&^1 == want.check {
 			return s, want
 		}
-		if i++; i == uint64(len(m.slots)) {
+		i++
+		if i == uint64(len(m.slots)) {
 			i = 0
 		}
 	}
@@ -85,10 +86,12 @@ func (m *keyMap) putAll(b []byte, inflatedBytesMax int64, s *sketches) error {
 // put returns the offset of the key's previous record, or -1.
 func (m *keyMap) put(key []byte, offset ids.Offset, tombstone bool) (previous ids.Offset) {
 	s, want := m.find(key)
-	if want.check |= s.check & 1; tombstone {
+	want.check |= s.check & 1
+	if tombstone {
 		want.check |= 1
 	}
-	if previous = m.base + ids.Offset(s.after) - 1; s.after == 0 {
+	previous = m.base + ids.Offset(s.after) - 1
+	if s.after == 0 {
 		m.used, previous = m.used+1, -1
 	}
 	want.after = uint32(offset-m.base) + 1

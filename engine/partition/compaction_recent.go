@@ -103,7 +103,8 @@ func (p *Partition) SpareRecent(now time.Time, bytesMax int64) {
 	for len(a.recent) > 0 && now.Sub(a.recent[0].at) >= s.recentFor() {
 		a.aged, a.recent = a.recent[0], a.recent[1:]
 	}
-	if a.spared = next.stable; bytesMax > 0 {
+	a.spared = next.stable
+	if bytesMax > 0 {
 		a.spared = max(a.aged.stable, a.offsetAt(a.bytes-max(min(s.SegmentBytes, bytesMax), 0)))
 	}
 }

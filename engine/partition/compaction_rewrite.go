@@ -116,7 +116,8 @@ func (w *window) choose() []piece {
 		if w.from == w.target || n > 0 && total > w.StepBytes {
 			break
 		}
-		if w.old = append(w.old, r); total > 2*w.StepBytes {
+		w.old = append(w.old, r)
+		if total > 2*w.StepBytes {
 			for ; bytes < w.StepBytes; n++ {
 				bytes += pieces[n].bytes
 			}
@@ -136,7 +137,8 @@ func (w *window) readPiece(c piece) error {
 		u.batches = append(u.batches, unitBatch{data: b, cleanedMS: cleanedMS})
 		return true
 	})
-	if w.read += c.bytes; err == nil {
+	w.read += c.bytes
+	if err == nil {
 		err = w.Pace(int(c.bytes))
 	}
 	if err != nil {
@@ -175,7 +177,10 @@ func (w *window) readOriginals(end ids.Offset, reads *scan) error {
 			w.span.firstMS, u.firstMS = ms, ms
 		}
 		u.batches = append(u.batches, unitBatch{b, tombstoneDate(b, w.NowMS), aborted})
-		u.end, u.maxMS, u.bytes, w.read = endOffset(b), max(u.maxMS, ms), u.bytes+int64(len(b)), w.read+int64(len(b))
+		u.end = endOffset(b)
+		u.maxMS = max(u.maxMS, ms)
+		u.bytes += int64(len(b))
+		w.read += int64(len(b))
 		return true, nil
 	})
 	if err != nil {
@@ -227,7 +232,8 @@ func (w *window) decide(u *unit) error {
 
 // settle rewrites or keeps a unit.
 func (w *window) settle(u *unit, rewrite bool) error {
-	if w.rewrote = rewrite; !rewrite {
+	w.rewrote = rewrite
+	if !rewrite {
 		for _, run := range u.dead {
 			w.left = w.left.add(run)
 		}
@@ -272,7 +278,8 @@ func (w *window) finish() error {
 }
 
 func (w *window) appendPart(entry []byte) error {
-	if w.parts++; w.parts == 1 {
+	w.parts++
+	if w.parts == 1 {
 		if err := w.Append(commandOf(kindBegin, 0)); err != nil {
 			return err
 		}
@@ -313,7 +320,9 @@ func (b *pieceBuilder) keep(u *unit) error {
 	if b.bytes == 0 {
 		b.span.firstMS, b.maxMS = u.firstMS, u.maxMS
 	}
-	b.end, b.maxMS, b.bytes = u.end, max(b.maxMS, u.maxMS), b.bytes+u.bytes
+	b.end = u.end
+	b.maxMS = max(b.maxMS, u.maxMS)
+	b.bytes += u.bytes
 	return err
 }
 
@@ -326,7 +335,9 @@ func (b *pieceBuilder) add(batch []byte, cleanedMS int64) error {
 		}
 	}
 	if b.body == nil {
-		b.body, b.span.firstMS, b.maxMS = make([]byte, headerBytes, max(b.w.PieceBytes, headerBytes+size)), ms, ms
+		b.body = make([]byte, headerBytes, max(b.w.PieceBytes, headerBytes+size))
+		b.span.firstMS = ms
+		b.maxMS = ms
 	}
 	b.body = append(binary.BigEndian.AppendUint64(b.body, uint64(cleanedMS)), batch...)
 	b.end, b.maxMS = endOffset(batch), max(b.maxMS, ms)
@@ -335,11 +346,15 @@ func (b *pieceBuilder) add(batch []byte, cleanedMS int64) error {
 
 // flush appends the current piece to the log, unless the generation already has that piece.
 func (b *pieceBuilder) flush() error {
-	done, from, body := b.piece, b.from, b.body
+	done := b.piece
+	from := b.from
+	body := b.body
 	if done.end <= from {
 		return nil
 	}
-	b.piece, b.from, b.body = piece{}, done.end, nil
+	b.piece = piece{}
+	b.from = done.end
+	b.body = nil
 	if body == nil {
 		if done.empty() {
 			done.maxMS = noTime

@@ -157,7 +157,8 @@ func (r *Round) mapKeys(c *Stepping) error {
 			return false, nil
 		}
 		r.sketches.begin(b, aborted, c.PieceBytes, len(r.keys.slots))
-		if r.mapped, r.mappedBytes = endOffset(b), r.mappedBytes+int64(len(b)); !leavesRecord {
+		r.mapped, r.mappedBytes = endOffset(b), r.mappedBytes+int64(len(b))
+		if !leavesRecord {
 			return true, nil
 		}
 		r.target = r.mapped
@@ -215,7 +216,8 @@ func (p *Partition) eachLive(from, to ids.Offset, s *scan, each func(b []byte, a
 		if err == nil && len(res.Batches) == 0 {
 			err = errNoCarrier // the replica has installed a snapshot meanwhile
 		}
-		if s.budget, s.left = s.budget-int64(res.Bytes), s.left-int64(res.Bytes); err == nil && s.pace != nil {
+		s.budget, s.left = s.budget-int64(res.Bytes), s.left-int64(res.Bytes)
+		if err == nil && s.pace != nil {
 			err = s.pace(res.Bytes)
 		}
 		if err != nil {

@@ -39,7 +39,9 @@ const offsetsPerSlot, slotsPerSketch, sketchesMin = 8, 128, 64
 
 // begin adds a batch to the last sketch or to a new sketch. The caller then notes each record of the batch.
 func (s *sketches) begin(b []byte, aborted bool, pieceBytes, slots int) {
-	in, ms, n := readInfo(b), latestKnown(b), len(s.list)
+	in := readInfo(b)
+	ms := latestKnown(b)
+	n := len(s.list)
 	from := baseOffset(b)
 	if n > 0 {
 		from = s.list[0].from
@@ -53,7 +55,9 @@ func (s *sketches) begin(b []byte, aborted bool, pieceBytes, slots int) {
 	}
 	s.batch = batchSizes{stored: len(b), recordsLeft: in.Records}
 	k := &s.list[len(s.list)-1]
-	k.end, k.bytes, k.maxMS = endOffset(b), k.bytes+int64(len(b)), max(k.maxMS, ms)
+	k.end = endOffset(b)
+	k.bytes += int64(len(b))
+	k.maxMS = max(k.maxMS, ms)
 	k.irregular = k.irregular || aborted || in.Transactional() || in.Attributes&attrControl != 0 ||
 		int64(in.Records) != int64(endOffset(b)-baseOffset(b)) || in.lacksMaxTime()
 	for len(s.superseded)*64 < int(k.end-from) {
@@ -63,7 +67,8 @@ func (s *sketches) begin(b []byte, aborted bool, pieceBytes, slots int) {
 
 // note adds a record. The argument named previous is the offset of the key's previous record, or -1.
 func (s *sketches) note(r *Record, previous ids.Offset) {
-	if s.tombstones = s.tombstones || r.Value == nil; len(s.list) == 0 {
+	s.tombstones = s.tombstones || r.Value == nil
+	if len(s.list) == 0 {
 		return
 	}
 	k := &s.list[len(s.list)-1]
@@ -76,7 +81,8 @@ func (s *sketches) note(r *Record, previous ids.Offset) {
 	k.irregular = k.irregular || r.Key == nil
 	b := &s.batch
 	b.recordBytes, b.recordBytesMax = b.recordBytes+len(r.rest), max(b.recordBytesMax, len(r.rest))
-	if b.recordsLeft--; b.recordsLeft == 0 {
+	b.recordsLeft--
+	if b.recordsLeft == 0 {
 		k.recordCostMax = max(k.recordCostMax, float64(b.stored)*float64(b.recordBytesMax)/float64(b.recordBytes))
 	}
 }

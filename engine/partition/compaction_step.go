@@ -98,7 +98,8 @@ func pieceCommand(from ids.Offset, c piece) []byte {
 // abandonSteps is called at the first entry of a term, because only the leader that began a step or a pass can commit
 // it. The caller holds p.mu.
 func (p *Partition) abandonSteps() {
-	if p.unfinished, p.parts = nil, nil; p.generation.steps > 0 {
+	p.unfinished, p.parts = nil, nil
+	if p.generation.steps > 0 {
 		g := *p.generation
 		g.steps, p.generation = 0, &g
 	}
@@ -134,7 +135,9 @@ func (p *Partition) commitStep(index ids.LogIndex, s *step) {
 		return
 	}
 	g := *old
-	g.steps, g.cursor, g.target = old.steps+1, s.end, s.target
+	g.steps = old.steps + 1
+	g.cursor = s.end
+	g.target = s.target
 	if s.from < s.end && !g.replace(index, s, parts) {
 		return
 	}
@@ -180,7 +183,8 @@ func (g *generation) replace(index ids.LogIndex, s *step, parts []part) bool {
 		if n := len(inside); c.from > s.from && (n == 0 || inside[n-1].end < c.from) {
 			inside = append(inside, piece{end: c.from, maxMS: noTime})
 		}
-		if inside, at = appendPiece(inside, c.piece), c.end; !c.original() {
+		inside, at = appendPiece(inside, c.piece), c.end
+		if !c.original() {
 			g.revision = index
 		}
 	}
@@ -239,7 +243,8 @@ func (p *Partition) appendSteps(b []byte) []byte {
 	}
 	b = binary.BigEndian.AppendUint32(b, uint32(len(p.parts)))
 	for _, c := range p.parts {
-		if b = append(appendVarints(b, int64(c.index), int64(c.end), c.maxMS, c.bytes, int64(c.from)), 0); c.isMask {
+		b = append(appendVarints(b, int64(c.index), int64(c.end), c.maxMS, c.bytes, int64(c.from)), 0)
+		if c.isMask {
 			b[len(b)-1] = 1
 		}
 	}
@@ -254,7 +259,9 @@ func (p *Partition) restoreSteps(d *decoder) {
 	var end ids.Offset
 	for n := d.count(5); n > 0; n-- {
 		r := checkedRange{offset(), index(), d.varint(), d.varint(), d.varint()}
-		g.ranges, d.bad, end = append(g.ranges, r), d.bad || r.end <= end, r.end
+		g.ranges = append(g.ranges, r)
+		d.bad = d.bad || r.end <= end
+		end = r.end
 	}
 	for n := d.count(6); n > 0; n-- {
 		p.parts = append(p.parts, part{piece{index(), offset(), d.varint(), d.varint()}, offset(), d.u8() == 1})

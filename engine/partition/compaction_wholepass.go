@@ -41,7 +41,9 @@ type Cleaning struct {
 // Clean may run at a time for a partition.
 func (p *Partition) Clean(c Cleaning) error {
 	p.mu.Lock()
-	g, o, stepped := p.generation, p.offsets(), p.stepped
+	g := p.generation
+	o := p.offsets()
+	stepped := p.stepped
 	p.mu.Unlock()
 	if stepped {
 		return errors.New("the partition is cleaned in steps")
@@ -127,7 +129,8 @@ func (s *pass) note(b []byte, aborted bool) (bool, error) {
 	if s.p.tooYoung(s.settings, b, s.PastMS) {
 		return false, nil
 	}
-	if s.liveBytes += int64(len(b)); aborted || readInfo(b).Records == 0 {
+	s.liveBytes += int64(len(b))
+	if aborted || readInfo(b).Records == 0 {
 		return true, nil
 	}
 	if !s.keys.reserve(b) {
@@ -139,9 +142,12 @@ func (s *pass) note(b []byte, aborted bool) (bool, error) {
 
 // copy adds the remaining records of a batch to the new generation. If expired is true, its tombstones are removed.
 func (s *pass) copy(b []byte, cleanedMS int64, expired bool) error {
-	left, last, tombstones := readInfo(b).Records, endOffset(b) == s.horizon, false
+	left := readInfo(b).Records
+	last := endOffset(b) == s.horizon
+	tombstones := false
 	out, err := s.filter.apply(b, last, s.InflatedBytesMax, func(r *Record) bool {
-		if left--; last && left == 0 {
+		left--
+		if last && left == 0 {
 			return true
 		}
 		superseded, _ := s.keys.supersedes(r.Key, r.Offset)
@@ -187,6 +193,9 @@ func (s *pass) flush() error {
 		data = append([]byte(nil), data...)
 	}
 	err := s.Append(s.piece.seal(data))
-	s.body, s.piece.kind, s.piece.number, s.piece.low = nil, 0, s.piece.number+1, noTime
+	s.body = nil
+	s.piece.kind = 0
+	s.piece.number++
+	s.piece.low = noTime
 	return err
 }

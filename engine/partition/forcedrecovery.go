@@ -21,12 +21,17 @@ func (p *Partition) forgetUnapplied() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	end, start := p.index.end, p.start
-	p.seen, p.published, p.unfinished, p.parts = p.applied, p.applied, nil, nil
+	p.seen = p.applied
+	p.published = p.applied
+	p.unfinished = nil
+	p.parts = nil
 	// Without its generation or its list of aborted transactions, a range of offsets cannot be served.
 	if g := p.generation; p.stepped {
 		p.generation = g.withoutLost(p.applied, end)
 	} else if g.horizon > 0 && g.pieces[len(g.pieces)-1].index > p.applied {
-		start, p.generation, p.dirtyBytes = max(start, g.horizon), uncleaned, 0
+		start = max(start, g.horizon)
+		p.generation = uncleaned
+		p.dirtyBytes = 0
 	}
 	p.aborted.lists = slices.DeleteFunc(p.aborted.lists, func(l abortedList) bool {
 		if l.index > p.applied {

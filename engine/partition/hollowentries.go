@@ -63,7 +63,11 @@ func (p *Partition) checkHollow(g *generation, data []byte, end ids.Offset) erro
 // withoutRecords returns an empty batch that covers the offsets of a hollow batch.
 func withoutRecords(hollow []byte) []byte {
 	in := readInfo(hollow)
-	in.Attributes, in.Records, in.ProducerID, in.ProducerEpoch, in.BaseSequence = 0, 0, ids.NoProducer, -1, -1
+	in.Attributes = 0
+	in.Records = 0
+	in.ProducerID = ids.NoProducer
+	in.ProducerEpoch = -1
+	in.BaseSequence = -1
 	return in.seal(slices.Clone(hollow[:headerBytes]))
 }
 
@@ -178,7 +182,8 @@ func (o *Obsolete) MayCover(offset ids.Offset) bool { return offset < o.Version.
 
 // Front describes the obsolete prefix of the log: the entries before keep that end at or below the offset.
 func (o *Obsolete) Front() (offset ids.Offset, keep ids.LogIndex) {
-	if keep = math.MaxUint64 - 1; len(o.carriers) > 0 {
+	keep = math.MaxUint64 - 1
+	if len(o.carriers) > 0 {
 		keep = o.carriers[0]
 	}
 	return o.g.firstOriginal(o.Version.LogStart), min(keep, o.known+1)

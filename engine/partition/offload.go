@@ -70,7 +70,8 @@ func (p *Partition) AdoptStart(start ids.Offset) {
 func (p *Partition) obsoleteFront() (offset ids.Offset, keep ids.LogIndex) {
 	p.mu.Lock()
 	plain, o := !p.extended, Obsolete{Version: p.obsoleteVersion(), g: p.generation, known: p.published}
-	if p.mu.Unlock(); plain {
+	p.mu.Unlock()
+	if plain {
 		return o.Front()
 	}
 	return p.Obsolete().Front()

@@ -143,7 +143,9 @@ func New(c Config) (*Partition, error) {
 		producers:  newProducers(c.ProducersMax, c.ProducerExpiryMS)}
 	p.generation, p.abortedPerList, p.arrivals = uncleaned, c.AbortedPerList, newArrivals()
 	p.producers.onForget, p.firstExpiryMS = p.refused.expire, c.ProducerExpiryMS
-	p.admission.budget, p.admission.share.total, p.admission.unlimited = c.Budget, &c.Budget.producers, c.AdmitAll
+	p.admission.budget = c.Budget
+	p.admission.share.total = &c.Budget.producers
+	p.admission.unlimited = c.AdmitAll
 	p.refused.share.total, p.refused.totalMax = &c.Budget.refusals, c.Budget.max/refusalDivisor
 	p.SetSettings(c.Settings)
 	if c.Cold != nil {

@@ -188,7 +188,8 @@ func (p *Partition) ReleaseBudget() {
 		t := a.budget.table()
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		if a.topic.partitions--; a.topic.partitions == 0 {
+		a.topic.partitions--
+		if a.topic.partitions == 0 {
 			shrink.Delete(&t.byID, &t.peak, a.topic.id)
 		}
 	})
@@ -210,7 +211,9 @@ func (p *Partition) chargeBudget() {
 
 // admitProducer decides whether a batch or a marker may add a producer to the table.
 func (p *Partition) admitProducer(marker bool) error {
-	a, t, n := &p.admission, &p.producers, p.producerCount()
+	a := &p.admission
+	t := &p.producers
+	n := p.producerCount()
 	if p.Settings().ProducerExpiryMS == 0 || a.unlimited {
 		return nil
 	}

@@ -6,7 +6,8 @@ import (
 
 // evict forgets the producer in slot s, unless it has an open transaction. It returns the slot of the next producer.
 func (t *producers) evict(s int32) (newer int32) {
-	if newer = t.all[s].newer; !t.all[s].open {
+	newer = t.all[s].newer
+	if !t.all[s].open {
 		t.forget(s)
 	}
 	return newer
@@ -45,7 +46,9 @@ func (t *producers) tick(ms int64) {
 // resize moves the producers to a table with room for n producers. Other partitions can then use the freed memory.
 func (t *producers) resize(n int) {
 	old, s := t.all, t.oldest
-	t.slots, t.all, t.free = make(map[ids.ProducerID]int32, n), make([]producer, 0, n), nil
+	t.slots = make(map[ids.ProducerID]int32, n)
+	t.all = make([]producer, 0, n)
+	t.free = nil
 	t.newest, t.oldest = none, none
 	for ; s != none; s = old[s].newer {
 		p, moved := t.touch(old[s].id), old[s]

@@ -105,14 +105,17 @@ func (p *producer) duplicate(firstSeq, delta int32) *batchMemo {
 func (t *producers) apply(in *BatchInfo, data []byte, base ids.Offset) {
 	p := t.touch(in.ProducerID)
 	if p.epoch != in.ProducerEpoch {
-		p.epoch, p.n, p.head = in.ProducerEpoch, 0, 0
+		p.epoch = in.ProducerEpoch
+		p.n = 0
+		p.head = 0
 	}
 	if in.BaseSequence >= 0 {
 		p.add(batchMemo{base: base, maxMS: in.MaxTimestampMS, firstSeq: in.BaseSequence, delta: in.LastOffsetDelta})
 	}
 	if in.Transactional() {
 		m, ends := ParseMarker(data)
-		if t.setOpen(p, !ends); ends && m.CoordinatorEpoch >= 0 {
+		t.setOpen(p, !ends)
+		if ends && m.CoordinatorEpoch >= 0 {
 			p.markerMS, p.coordinatorEpoch = m.DecidedMS, m.CoordinatorEpoch
 		}
 	}

@@ -32,7 +32,9 @@ func (p *Partition) Read(args ReadArgs) (ReadResult, error) {
 func (p *Partition) read(args ReadArgs) (ReadResult, error) {
 	for {
 		p.mu.Lock()
-		res, g, extended := ReadResult{Offsets: p.offsets()}, p.generation, p.extended
+		res := ReadResult{Offsets: p.offsets()}
+		g := p.generation
+		extended := p.extended
 		p.mu.Unlock()
 		if args.Offset < res.LogStart || args.Offset > res.HighWatermark {
 			return res, fmt.Errorf("%w: %d, the log holds [%d, %d)",

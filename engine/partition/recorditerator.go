@@ -48,7 +48,8 @@ func eachRecord(b []byte, bytesMax int64, each func(r *Record)) error {
 		if dense {
 			r.Offset = baseOffset(b) + ids.Offset(i)
 		}
-		if r.TimestampMS = in.BaseTimestampMS + r.timeDelta; in.Attributes&attrAppendTime != 0 {
+		r.TimestampMS = in.BaseTimestampMS + r.timeDelta
+		if in.Attributes&attrAppendTime != 0 {
 			r.TimestampMS = in.MaxTimestampMS
 		}
 		each(r)
@@ -89,7 +90,11 @@ func (f *filter) apply(b []byte, last bool, inflatedBytesMax int64, keep func(*R
 	}
 	in := old
 	in.Attributes &^= attrTransactional
-	in.ProducerID, in.ProducerEpoch, in.BaseSequence, in.Records, in.MaxTimestampMS = ids.NoProducer, -1, -1, 0, noTime
+	in.ProducerID = ids.NoProducer
+	in.ProducerEpoch = -1
+	in.BaseSequence = -1
+	in.Records = 0
+	in.MaxTimestampMS = noTime
 	f.records = f.records[:0]
 	err := eachRecord(b, inflatedBytesMax, func(r *Record) {
 		if keep(r) {

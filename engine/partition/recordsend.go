@@ -18,7 +18,8 @@ var errSearchTooLong = errors.New("the search has read too many bytes")
 func (p *Partition) RecordsEnd(from, to ids.Offset) (end ids.Offset, err error) {
 	left := recordsEndBytesMax
 	pace := func(bytes int) error {
-		if left -= bytes; left < 0 {
+		left -= bytes
+		if left < 0 {
 			return errSearchTooLong
 		}
 		return nil

@@ -124,7 +124,9 @@ func (c *fileGrouper) add(next LogFile, firstMS int64) {
 		return
 	}
 	f := &c.files[last]
-	f.End, f.Bytes, f.MaxTimestampMS = next.End, f.Bytes+next.Bytes, max(f.MaxTimestampMS, next.MaxTimestampMS)
+	f.End = next.End
+	f.Bytes += next.Bytes
+	f.MaxTimestampMS = max(f.MaxTimestampMS, next.MaxTimestampMS)
 	if c.startMS == 0 {
 		c.startMS = max(firstMS, 0)
 	}
@@ -221,7 +223,8 @@ func (p *Partition) Housekeep(nowMS int64, cold []LogFile) [][]byte {
 	o := p.Offsets()
 	start := o.LogStart
 	files := slices.Concat(cold, p.hotFiles())
-	if cold = files[:len(cold)]; !p.Plain() {
+	cold = files[:len(cold)]
+	if !p.Plain() {
 		p.subtractCarriers(files)
 		hasNoBatch := func(f LogFile) bool { return f.Base == f.End }
 		n := len(slices.DeleteFunc(slices.Clone(cold), hasNoBatch))

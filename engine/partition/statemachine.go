@@ -58,12 +58,19 @@ func (p *Partition) Restore(state []byte) error {
 		return fmt.Errorf("%w: snapshot (index %d, offset %d) is older than the applied state (index %d, offset %d)",
 			ErrDamaged, fresh.applied, fresh.index.end, p.applied, p.index.end)
 	}
-	p.producers, p.index, p.epochs = fresh.producers, fresh.index, fresh.epochs
+	p.producers = fresh.producers
+	p.index = fresh.index
+	p.epochs = fresh.epochs
 	p.producers.onForget = p.refused.expire
 	p.chargeBudget()
-	p.applied, p.seen, p.start, p.moved = fresh.applied, fresh.seen, fresh.start, fresh.moved
+	p.applied = fresh.applied
+	p.seen = fresh.seen
+	p.start = fresh.start
+	p.moved = fresh.moved
 	p.extension, p.transactional = fresh.extension, fresh.transactional
-	p.visibility.end, p.visibility.held, p.visibility.size = p.index.end, nil, 0
+	p.visibility.end = p.index.end
+	p.visibility.held = nil
+	p.visibility.size = 0
 	p.setNext(p.index.end)
 	p.watch.wake()
 	return nil

@@ -63,7 +63,10 @@ func walkRecords(b []byte, n int32) (w walk, err error) {
 // path, so it is a single loop without calls. Varint lengths are decoded with branches rather than arithmetic, so that
 // the CPU can predict the lengths and read ahead.
 func (w *walk) fastRecords(b []byte, n int32) {
-	at, i, latest, dense := w.at, w.i, w.latest, w.dense
+	at := w.at
+	i := w.i
+	latest := w.latest
+	dense := w.dense
 	alike, stride := ^uint64(0), 0 // no record matches this initial value of alike
 	for ; i < n && len(b)-at >= 16; i++ {
 		word := binary.LittleEndian.Uint64(b[at:])
@@ -100,7 +103,10 @@ func (w *walk) fastRecords(b []byte, n int32) {
 		}
 		at, latest, dense = next, max(latest, unzigzag(time)), dense && offset == 2*uint64(i)
 	}
-	w.at, w.i, w.latest, w.dense = at, i, latest, dense
+	w.at = at
+	w.i = i
+	w.latest = latest
+	w.dense = dense
 }
 
 // These masks apply to the first 8 bytes of a "plain" record, which has no key, no headers, and a value of 64 to 8,191

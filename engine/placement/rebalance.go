@@ -71,7 +71,9 @@ type balancer struct {
 func newBalancer(v View, parts []Partition) *balancer {
 	b := &balancer{nodes: slices.Clone(v.Nodes), parts: parts}
 	slices.SortFunc(b.nodes, func(x, y Node) int { return cmp.Compare(x.ID, y.ID) })
-	index, racks, sites := map[ids.NodeID]int{}, domainIndex{}, domainIndex{}
+	index := map[ids.NodeID]int{}
+	racks := domainIndex{}
+	sites := domainIndex{}
 	for i := range b.nodes {
 		n := &b.nodes[i]
 		n.Replicas, n.Leaders = 0, 0
@@ -82,7 +84,9 @@ func newBalancer(v View, parts []Partition) *balancer {
 		}
 	}
 	b.maxSpan = [2]int{countDomains(b.eligible, b.racks), countDomains(b.eligible, b.sites)}
-	b.held, b.bytes, b.received = make([][]int, len(b.nodes)), make([]int64, len(b.nodes)), make([]int, len(b.nodes))
+	b.held = make([][]int, len(b.nodes))
+	b.bytes = make([]int64, len(b.nodes))
+	b.received = make([]int, len(b.nodes))
 	b.sendBytes = make([]int64, len(b.nodes))
 	b.resetStuck()
 	b.planned, b.original = make([][]int, len(parts)), make([][]int, len(parts))
@@ -415,7 +419,9 @@ func (b *balancer) balanceBytes() {
 		largest = max(largest, b.parts[p].Bytes)
 	}
 	for range len(b.parts) {
-		heavy, light, sum := b.eligible[0], b.eligible[0], int64(0)
+		heavy := b.eligible[0]
+		light := b.eligible[0]
+		sum := int64(0)
 		for _, n := range b.eligible {
 			sum += b.bytes[n]
 			if b.bytes[n] > b.bytes[heavy] {
@@ -445,7 +451,9 @@ func (b *balancer) swap(heavy, light int, gap int64) bool {
 	for i, j := 0, 0; i < len(large) && j < len(small); {
 		d := b.parts[large[i]].Bytes - b.parts[small[j]].Bytes
 		if o := absDiff(d, gap/2); o < best {
-			p, q, best = large[i], small[j], o
+			p = large[i]
+			q = small[j]
+			best = o
 		}
 		if d < gap/2 {
 			i++

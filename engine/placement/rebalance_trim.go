@@ -90,7 +90,9 @@ func (b *balancer) applyCycle(cycle []int, edges [][]edge) bool {
 	var done [][3]int
 	for i, at := range cycle {
 		next := cycle[(i+1)%len(cycle)]
-		p, from, to := edges[at][next].partition, b.eligible[at], b.eligible[next]
+		p := edges[at][next].partition
+		from := b.eligible[at]
+		to := b.eligible[next]
 		if p < 0 {
 			continue
 		}

@@ -61,7 +61,8 @@ func (r *Replica) tickElectionRetry() {
 	if r.votePromised() {
 		return // the other voters have also promised not to vote, so a campaign would fail
 	}
-	if r.electionRetry.in--; r.electionRetry.in == 0 {
+	r.electionRetry.in--
+	if r.electionRetry.in == 0 {
 		r.electionRetry.in, r.electionRetry.left = electionRetryTicks, r.electionRetry.left-1
 		r.Campaign()
 	}

@@ -37,7 +37,9 @@ func (r *Replica) Renew(id, since ids.ReplicaID, voters []ids.ReplicaID, term id
 		return fmt.Errorf("%w: group %d is installing a snapshot", ErrOverloaded, r.cfg.Group)
 	}
 	r.singleVoter, r.electionRetry = singleVoter{}, electionRetry{}
-	r.cfg.ID, r.cfg.Since, r.reads.replica = id, since, uint64(id)
+	r.cfg.ID = id
+	r.cfg.Since = since
+	r.reads.replica = uint64(id)
 	r.cfg.Floor, r.agreedTerm = LogEnd{}, 0
 	r.reads.requeueAll() // the renewed log may never reach a read index of the lost leader
 	m := Members{Voters: voters}

@@ -49,7 +49,11 @@ var quietContext = []byte("quiet")
 func (r *Replica) Quiet() bool { return r.quiet }
 
 // Wake makes an idle replica that has stopped its ticks and heartbeats resume them.
-func (r *Replica) Wake() { r.quiet, r.readWake, r.idle = false, false, 0 }
+func (r *Replica) Wake() {
+	r.quiet = false
+	r.readWake = false
+	r.idle = 0
+}
 
 // wakeToRead is like Wake, but a leader that was quiet resumes its heartbeats only until the read completes.
 func (r *Replica) wakeToRead() {
@@ -69,7 +73,8 @@ func (r *Replica) tickQuiet() {
 	if r.cfg.QuietTicks == 0 || r.onlyMember() || r.role.State != Leader {
 		return
 	}
-	if r.idle++; r.idle < r.cfg.QuietTicks || r.idle%r.cfg.HeartbeatTicks != 0 {
+	r.idle++
+	if r.idle < r.cfg.QuietTicks || r.idle%r.cfg.HeartbeatTicks != 0 {
 		return
 	}
 	r.goingQuiet = r.mayQuiet()

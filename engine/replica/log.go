@@ -143,7 +143,9 @@ func (s *storage) translate(err error) error {
 
 // load reads the hard state and reconciles it with the log and the state machine's applied index.
 func (s *storage) load(applied ids.LogIndex) error {
-	first, last, hard := s.log.First(), s.log.Last(), s.log.State()
+	first := s.log.First()
+	last := s.log.Last()
+	hard := s.log.State()
 	if applied > last || applied+1 < first {
 		return fmt.Errorf("%w: applied index %d does not match the log's range [%d, %d]",
 			ErrDamaged, applied, first, last)

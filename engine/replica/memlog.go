@@ -73,7 +73,9 @@ func (l *MemoryLog) Cut(first ids.LogIndex) {
 
 // Reset implements Log.
 func (l *MemoryLog) Reset(index ids.LogIndex, term ids.Term) {
-	l.first, l.prev, l.entries = index+1, term, nil
+	l.first = index + 1
+	l.prev = term
+	l.entries = nil
 }
 
 // State implements Log.

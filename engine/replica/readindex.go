@@ -166,7 +166,8 @@ func (rd *reads) tick(timeout int) {
 	timeout <<= min(rd.timeouts, readTimeoutDoublingsMax)
 	keep := rd.attempts[:0]
 	for _, a := range rd.attempts {
-		if a.age++; a.age < timeout {
+		a.age++
+		if a.age < timeout {
 			keep = append(keep, a)
 		} else {
 			rd.waiting = append(rd.waiting, a.waiters...)

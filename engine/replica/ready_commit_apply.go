@@ -46,7 +46,9 @@ func (o *Output) ResetMessages() {
 	clear(o.Messages)
 	clear(o.Stored)
 	clear(o.Snapshots)
-	o.Messages, o.Stored, o.Snapshots = o.Messages[:0], o.Stored[:0], o.Snapshots[:0]
+	o.Messages = o.Messages[:0]
+	o.Stored = o.Stored[:0]
+	o.Snapshots = o.Snapshots[:0]
 }
 
 // Reset empties o and keeps the capacity of its slices.

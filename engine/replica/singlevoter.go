@@ -35,7 +35,9 @@ func (r *Replica) enterSingleVoter() {
 		r.applied != r.store.log.Last() || r.reads.len() > 0 {
 		return
 	}
-	r.singleVoter.on, r.singleVoter.last, r.singleVoter.durable = true, r.applied, r.applied
+	r.singleVoter.on = true
+	r.singleVoter.last = r.applied
+	r.singleVoter.durable = r.applied
 }
 
 // leaveSingleVoter ends the single-member fast path and restarts Raft on the current log. The replica is not the leader
@@ -94,7 +96,8 @@ func (r *Replica) storedSingleVoter(s *Stored) {
 func (r *Replica) applySingleVoter() {
 	s := &r.singleVoter
 	for s.head < len(s.open) && idxOf(&s.open[s.head][len(s.open[s.head])-1]) <= s.durable {
-		if r.fail(r.applyEntries(s.open[s.head])); r.err != nil {
+		r.fail(r.applyEntries(s.open[s.head]))
+		if r.err != nil {
 			return
 		}
 		s.open[s.head] = nil

@@ -78,7 +78,9 @@ func (r *Replica) Installed(err error, out *Output) {
 
 // setConf sets the membership, along with the index of the entry that produced it.
 func (r *Replica) setConf(conf raftpb.ConfState, at ids.LogIndex) {
-	r.conf, r.store.conf, r.store.confAt = conf, conf, at
+	r.conf = conf
+	r.store.conf = conf
+	r.store.confAt = at
 	r.dropLease()
 	r.sole = len(conf.Voters) == 1 && conf.Voters[0] == uint64(r.cfg.ID) && len(conf.VotersOutgoing) == 0
 	if !r.mayLead() { // proposals may have been queued while this replica was the only voter

@@ -31,7 +31,8 @@ func (l *waitQueue) push(p *Proposal) {
 func (l *waitQueue) pop() *Proposal {
 	p := l.list[l.head]
 	l.list[l.head] = nil
-	if l.head++; l.head == len(l.list) {
+	l.head++
+	if l.head == len(l.list) {
 		l.list, l.head = shrink.Empty(l.list[:0]), 0
 	}
 	return p

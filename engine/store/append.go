@@ -87,7 +87,8 @@ func (l *Log) stageAll(n int, stage func(i int) error) error {
 		err = stage(i)
 	}
 	if err == nil {
-		if l.w.endFrame(); len(l.w.bufs) > 0 || len(l.w.idxBuf) > idxHeldMax {
+		l.w.endFrame()
+		if len(l.w.bufs) > 0 || len(l.w.idxBuf) > idxHeldMax {
 			err = l.w.write()
 		}
 	}
@@ -155,7 +156,8 @@ func (l *Log) stageMeta(m *meta, batch []byte) error {
 		w.bufs = append(w.bufs, batch)
 		w.bufBytes += m.bytes
 	}
-	if w.addEntry(m); w.bufBytes >= writeBytesMax || int64(len(w.idxBuf)) >= writeBytesMax {
+	w.addEntry(m)
+	if w.bufBytes >= writeBytesMax || int64(len(w.idxBuf)) >= writeBytesMax {
 		return w.write()
 	}
 	return nil

@@ -22,7 +22,9 @@ type batchRead struct {
 var batchReads = sync.Pool{New: func() any { return new(batchRead) }}
 
 func (r *batchRead) release() {
-	r.alloc, r.items, r.ahead = nil, r.items[:0], r.ahead[:0]
+	r.alloc = nil
+	r.items = r.items[:0]
+	r.ahead = r.ahead[:0]
 	batchReads.Put(r)
 }
 

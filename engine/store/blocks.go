@@ -90,7 +90,9 @@ var cursors = sync.Pool{New: func() any { return new(cursor) }}
 
 func newCursor(f *file, h reader, blocks []block) *cursor {
 	c := cursors.Get().(*cursor)
-	c.file, c.index, c.blocks = f, h, blocks
+	c.file = f
+	c.index = h
+	c.blocks = blocks
 	return c
 }
 
@@ -148,7 +150,9 @@ func (c *cursor) accept(fr *frame) bool {
 		c.err = &CorruptError{File: c.file.indexName(), Pos: fr.pos, What: "invalid entries frame"}
 		return false
 	}
-	c.span, c.lastTerm, c.body = sp, lastTerm, fr.body
+	c.span = sp
+	c.lastTerm = lastTerm
+	c.body = fr.body
 	return true
 }
 

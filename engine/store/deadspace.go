@@ -210,7 +210,9 @@ func (c *collection) measureTables(segments []uint64) (changed bool) {
 		if p := c.table.states[seq]; p.Packed && !p.tableKnown {
 			share, _ := c.log.TableShare(seq)
 			c.table.take(seq)
-			p.tableShare, p.tableKnown, changed = float32(share), true, true
+			p.tableShare = float32(share)
+			p.tableKnown = true
+			changed = true
 			c.table.put(p)
 		}
 	}
@@ -233,7 +235,9 @@ func (c *collection) trim() error {
 	refs := c.references(chosen)
 	located, extents, first := refs.extents(iosched.Reclaim, chosen)
 	c.backlog = c.backlog || len(located) < len(chosen)
-	unreadable, couldPunch, incomplete := first != nil, !c.cannotPunch, 0
+	unreadable := first != nil
+	couldPunch := !c.cannotPunch
+	incomplete := 0
 	for i, seq := range located {
 		if couldPunch && c.cannotPunch { // packing tolerates more dead space, so choose the segments again
 			break
@@ -324,7 +328,9 @@ func (c *collection) trimOne(p *segmentState, live liveExtents) (err error) {
 	}
 	c.noteSparse(p.Seq, false)
 	p.trim = trimState{live: p.live, packed: pack}
-	p.Space, p.Packed, p.tableKnown = space, p.Packed || pack, p.tableKnown && !pack
+	p.Space = space
+	p.Packed = p.Packed || pack
+	p.tableKnown = p.tableKnown && !pack
 	return nil
 }
 

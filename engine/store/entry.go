@@ -168,7 +168,10 @@ const (
 
 func (w *builder) reset(first ids.LogIndex, term ids.Term, base ids.Offset, logPos int64) {
 	w.span = span{first: first, term: term, base: base, end: base, logPos: logPos, maxMS: noTime}
-	w.entries, w.lastT, w.lastMS, w.lastEnd = w.entries[:0], term, 0, 0
+	w.entries = w.entries[:0]
+	w.lastT = term
+	w.lastMS = 0
+	w.lastEnd = 0
 }
 
 func (w *builder) full() bool {
@@ -274,7 +277,8 @@ func parseSpan(f *frame) (s span, last ids.Term, ok bool) {
 	u := func(i int) uint64 { return binary.BigEndian.Uint64(b[8*i:]) }
 	s = span{pos: f.pos, length: f.end() - f.pos, first: ids.LogIndex(u(0)), count: int64(u(1)), term: ids.Term(u(2)),
 		base: ids.Offset(u(3)), end: ids.Offset(u(4)), logPos: int64(u(5)), bytes: int64(u(6)), maxMS: int64(u(7))}
-	if s.hollow = f.kind == kindHollow; f.kind == kindRefs && len(b) >= spanBytes+8 {
+	s.hollow = f.kind == kindHollow
+	if f.kind == kindRefs && len(b) >= spanBytes+8 {
 		s.segment = u(9)
 	}
 	ok = s.count > 0 && s.count <= int64(len(b)-s.fixedBytes()) && s.bytes >= 0 && s.end >= s.base && s.logPos >= 0
@@ -287,7 +291,9 @@ func decodeItems(s *span, body []byte, out []item) (_ []item, ok bool) {
 	d := fieldReader{b: body[s.fixedBytes():]}
 	out = slices.Grow(out, int(s.count))
 	term, ms := s.term, int64(0)
-	end, bytes, lastEnd := s.base, int64(0), int64(0)
+	end := s.base
+	bytes := int64(0)
+	lastEnd := int64(0)
 	for i := int64(0); i < s.count; i++ {
 		flags := d.byte()
 		m := item{meta: meta{kind: flags & entryKinds}, index: s.first + ids.LogIndex(i), base: end}
@@ -302,7 +308,9 @@ func decodeItems(s *span, body []byte, out []item) (_ []item, ok bool) {
 		case entryBatch:
 			m.bytes, m.delta = int64(d.uvarint()), int64(d.uvarint())
 			ms += d.varint()
-			m.maxMS, m.segment, m.pos = ms, s.segment, s.logPos+bytes
+			m.maxMS = ms
+			m.segment = s.segment
+			m.pos = s.logPos + bytes
 			if s.segment != 0 {
 				m.pos = lastEnd + d.varint()
 				lastEnd = m.pos + m.bytes

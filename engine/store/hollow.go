@@ -90,7 +90,8 @@ func (l *Log) covered(f *file, covers func(ids.LogIndex, ids.Offset, ids.Offset)
 		}
 		return walk(f, h, blocks, func(sp *span) bool { return !sp.hollow }, func(it *item) bool {
 			if it.kind == entryBatch && covers(it.index, it.base, it.end()) {
-				if c.CoveredBatches, c.CoveredBytes = c.CoveredBatches+1, c.CoveredBytes+it.bytes; it.segment == 0 {
+				c.CoveredBatches, c.CoveredBytes = c.CoveredBatches+1, c.CoveredBytes+it.bytes
+				if it.segment == 0 {
 					c.localBytes += it.bytes
 				}
 			} else if it.kind == entryBatch {

@@ -36,7 +36,9 @@ func (s *Shared) Pressure() float64 {
 		return 0
 	}
 	s.mu.Lock()
-	space, live, next := s.stats.SpaceBytes-s.stats.HeldBytes, s.liveTotal, s.statsNext
+	space := s.stats.SpaceBytes - s.stats.HeldBytes
+	live := s.liveTotal
+	next := s.statsNext
 	s.mu.Unlock()
 	if next == 0 {
 		return 0

@@ -30,7 +30,9 @@ const (
 // Rebuild returns an empty log that is meant to replace the log in o.Dir. The caller fills the new log and then calls
 // Replace, or closes the new log to give up.
 func Rebuild(o Options) (*Log, error) {
-	o.Cache, o.Shared, o.prefix = nil, nil, rebuiltPrefix
+	o.Cache = nil
+	o.Shared = nil
+	o.prefix = rebuiltPrefix
 	o.setDefaults()
 	l := newLog(o, iosched.Repair)
 	l.SetFileLimits(o.FileBytes, o.FileMS)

@@ -51,7 +51,8 @@ func (l *Log) verify(class iosched.Class, lo, hi ids.LogIndex, maxBytes int64, s
 		v = Verified{Next: items[len(items)-1].index + 1, Reads: 1}
 		items = slices.DeleteFunc(items, func(it item) bool { return skip[it.segment] })
 		for i := range items {
-			if v.Bytes += items[i].bytes; items[i].segment != 0 {
+			v.Bytes += items[i].bytes
+			if items[i].segment != 0 {
 				v.Reads++
 			}
 		}

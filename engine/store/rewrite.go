@@ -49,7 +49,9 @@ func (w *rewriter) head() head {
 
 // writeIndex writes and syncs the new index, and the batches that it moves.
 func (w *rewriter) writeIndex() (err error) {
-	l, out, first := w.l, &w.out, w.files[0]
+	l := w.l
+	out := &w.out
+	first := w.files[0]
 	*out = writer{f: *l.newFile(first.name), whole: true, logPos: first.sum.logBytes}
 	defer func() { err = cmp.Or(err, out.close()) }()
 	if out.idx, err = l.fs.Create(w.name); err != nil {

@@ -81,7 +81,9 @@ func (w *rewriter) rollBack(cause error) error {
 
 // adopt replaces the old files with the new index, on the disk and for readers.
 func (w *rewriter) adopt() error {
-	l, first, next := w.l, w.files[0], new(w.out.f)
+	l := w.l
+	first := w.files[0]
+	next := new(w.out.f)
 	for _, old := range w.files {
 		old.key.replaced.Store(true)
 		l.forget(old)

@@ -163,7 +163,9 @@ func SalvageCheckpoint(o Options) (out SalvagedCheckpoint, err error) {
 				start = &Boundary{sp.first - 1, sp.term, sp.base}
 			} else if fr.kind == kindCheckpoint && newest {
 				if c, ok := parseCheckpoint(fr.body); ok {
-					first, out.Last, out.State = c.first, c.sum.last, append([]byte{}, c.state...)
+					first = c.first
+					out.Last = c.sum.last
+					out.State = append([]byte{}, c.state...)
 				}
 			}
 		})

@@ -40,7 +40,10 @@ func (l *Log) createFile(w *writer, id fileID) error {
 	}
 	w.f = *l.newFile(id)
 	w.created = append(w.created, &file{id: id, key: w.f.key})
-	w.durable, w.logPos, w.logStart, w.firstMS = 0, 0, 0, 0
+	w.durable = 0
+	w.logPos = 0
+	w.logStart = 0
+	w.firstMS = 0
 	var err error
 	if w.log, err = l.fs.Create(w.f.key.path + logSuffix); err != nil {
 		return err
@@ -90,7 +93,9 @@ func (l *Log) roll() error {
 	full := w.f
 	full.markSealed()
 	w.filled = append(w.filled, &full)
-	w.earlier, w.own, w.resumed = w.added(), w.own[:0], nil
+	w.earlier = w.added()
+	w.own = w.own[:0]
+	w.resumed = nil
 	return l.createFile(w, fileID{first: full.sum.last + 1, prevTerm: full.sum.lastTerm, base: full.sum.end})
 }
 

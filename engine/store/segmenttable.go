@@ -199,7 +199,9 @@ func (c *collection) refresh(seq uint64, why cause) error {
 	if !exists || seg.InLog && !mutant.CollectInLog.On() {
 		return nil
 	}
-	p.SharedSegment, p.live, p.held = seg, live, held
+	p.SharedSegment = seg
+	p.live = live
+	p.held = held
 	p.trim.urgent = p.trim.urgent || why&byRemoval != 0
 	p.trim.cleaned = p.trim.cleaned || why&byCompaction != 0
 	if seg.Packed && p.trim.left { // the copy may hold batches that were deleted during the sort

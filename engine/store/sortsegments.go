@@ -105,7 +105,8 @@ func (s *Shared) Sort(ctx context.Context) (more bool, err error) {
 	orders, err := refs.examine(iosched.Sort,
 		slices.DeleteFunc(slices.Clone(due), func(seq uint64) bool { return s.sorts[seq].order != nil }))
 	for seq, o := range orders {
-		if s.sorts[seq] = (sortState{order: o}); o.bytes != refs.live[seq] {
+		s.sorts[seq] = (sortState{order: o})
+		if o.bytes != refs.live[seq] {
 			s.postpone(seq, err)
 		}
 	}
@@ -113,7 +114,8 @@ func (s *Shared) Sort(ctx context.Context) (more bool, err error) {
 	var batches int64
 	for _, seq := range slices.Backward(due) {
 		if o := s.sorts[seq].order; o != nil && (sparse[seq] || o.scattered(s.Sorting.RunBytes)) {
-			if batches += o.batches; len(wanted) > 0 && batches > batchesMax {
+			batches += o.batches
+			if len(wanted) > 0 && batches > batchesMax {
 				more = true
 				break
 			}

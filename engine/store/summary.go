@@ -149,7 +149,9 @@ func (d *fieldReader) summary() (s summary) {
 
 // grow extends the summary by the entries of one index frame. The argument last is the term of the frame's last entry.
 func (s *summary) grow(sp *span, last ids.Term) {
-	s.last, s.lastTerm, s.end = sp.last(), last, sp.end
+	s.last = sp.last()
+	s.lastTerm = last
+	s.end = sp.end
 	s.maxMS = max(s.maxMS, sp.maxMS)
 	if s.firstMS == 0 {
 		s.firstMS = max(sp.maxMS, 0)

@@ -276,7 +276,9 @@ func (n *Network) enqueue(w route, lane Lane, link Link, d *delivery) bool {
 	if len(d.batch) == 0 {
 		return false
 	}
-	d.from, d.to, d.path = w.from, w.to, routeLane{w, lane}
+	d.from = w.from
+	d.to = w.to
+	d.path = routeLane{w, lane}
 	full := n.queued[d.path] > 0 && n.queued[d.path]+d.bytes > n.queueMax
 	if n.nodes[w.to] == nil || full {
 		if full {

@@ -81,7 +81,8 @@ func entryEnd(list []wal.Record) int {
 	entries := 0
 	for i := range list {
 		if list[i].Kind == wal.KindEntry {
-			if entries++; entries > 1 {
+			entries++
+			if entries > 1 {
 				return i
 			}
 		}

@@ -188,7 +188,8 @@ func copyEach(acls []ACL) []*ACL {
 // takes at least one ACL.
 func SplitACLs(acls []ACL, bytes int64) (first, rest []ACL) {
 	for i, a := range acls {
-		if bytes -= a.storedBytes(); bytes < 0 && i > 0 {
+		bytes -= a.storedBytes()
+		if bytes < 0 && i > 0 {
 			return acls[:i], acls[i:]
 		}
 	}

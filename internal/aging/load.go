@@ -64,7 +64,8 @@ func Start(ctx context.Context, plan Plan, cluster Cluster) (*Load, error) {
 	}
 	for _, described := range plan.Topics {
 		t := newTopic(described)
-		if l.topics = append(l.topics, t); t.Visited {
+		l.topics = append(l.topics, t)
+		if t.Visited {
 			l.visited = append(l.visited, t.partitions...)
 		}
 		if err := l.createTopic(ctx, t); err != nil {

@@ -124,7 +124,8 @@ func (l *Load) verifyKeys(ctx context.Context, p *partition) error {
 		if err != nil {
 			return err
 		}
-		if offset, end = max(offset, f.start), f.end; len(f.batches) == 0 && offset > f.start && offset < end {
+		offset, end = max(offset, f.start), f.end
+		if len(f.batches) == 0 && offset > f.start && offset < end {
 			return fmt.Errorf("%w: %v has no batch at offset %d; it ends at %d", ErrLost, p, offset, end)
 		}
 		for _, b := range f.batches {
@@ -215,7 +216,9 @@ func (l *Load) fetch(ctx context.Context, p *partition, offset int64, bytesMax i
 // newFetch returns a request without a session, which does not wait.
 func newFetch(p *partition, offset int64, bytesMax int32) *kmsg.FetchRequest {
 	asked := kmsg.NewFetchRequestTopicPartition()
-	asked.Partition, asked.FetchOffset, asked.PartitionMaxBytes = p.number, offset, bytesMax
+	asked.Partition = p.number
+	asked.FetchOffset = offset
+	asked.PartitionMaxBytes = bytesMax
 	req := kmsg.NewPtrFetchRequest()
 	req.Topics = []kmsg.FetchRequestTopic{{Topic: p.topic.Name, Partitions: []kmsg.FetchRequestTopicPartition{asked}}}
 	return req

@@ -154,7 +154,10 @@ func (l *Load) visitConnection(ctx context.Context) error {
 	if err != nil || l.oneIn(2) {
 		return err
 	}
-	req.SessionID, req.SessionEpoch, req.MinBytes, req.MaxWaitMillis = resp.SessionID, 1, fetchBytesMax, 2000
+	req.SessionID = resp.SessionID
+	req.SessionEpoch = 1
+	req.MinBytes = fetchBytesMax
+	req.MaxWaitMillis = 2000
 	return c.send(req)
 }
 

@@ -180,7 +180,8 @@ func ChangeBatches(response kmsg.Response, change func(*Batch)) {
 				if b.ReadFrom(rest) != nil {
 					break
 				}
-				if rest = rest[12+b.Length:]; b.Attributes&control == 0 {
+				rest = rest[12+b.Length:]
+				if b.Attributes&control == 0 {
 					b.decode()
 					change(&b)
 					b.encode()

@@ -27,7 +27,9 @@ func (s *Scheduler) piece(c Class, a access) int64 {
 
 func (s *Scheduler) pieceBytes(c Class, a access) int64 {
 	// A piece that is shorter than the disk's latency would leave work in order far below any limit.
-	rate, length, least := s.limit.rate, max(pieceTime, s.latencies[Commit][0].usual), float64(pieceBytesMin)
+	rate := s.limit.rate
+	length := max(pieceTime, s.latencies[Commit][0].usual)
+	least := float64(pieceBytesMin)
 	if a == read {
 		rate = s.limit.withReads()
 	}

@@ -180,7 +180,8 @@ func (s *Scheduler) wait(c Class, r request) {
 	}
 	s.mu.Lock()
 	now := s.now()
-	if s.advance(now); s.tryAdmit(c, r, now) {
+	s.advance(now)
+	if s.tryAdmit(c, r, now) {
 		s.mu.Unlock()
 		return
 	}
@@ -290,7 +291,9 @@ func (s *Scheduler) admit(c Class, r request, now time.Duration) {
 		paid := min(s.prepaid, bytes)
 		s.prepaid, bytes = s.prepaid-paid, bytes-paid
 	}
-	q, cost, share := &s.queues[c], s.cost(bytes, ops), classes[c].share
+	q := &s.queues[c]
+	cost := s.cost(bytes, ops)
+	share := classes[c].share
 	if c == Commit {
 		s.window.commits, s.commits.unspaced = s.window.commits+cost, s.commits.unspaced+cost
 		s.commits.bucket.charge(now, s.diskTime(cost, crowded))
@@ -307,11 +310,15 @@ func (s *Scheduler) admit(c Class, r request, now time.Duration) {
 	after := func(due time.Duration, share float64) time.Duration {
 		return min(max(due, now-burstTime), now) + s.diskTime(cost, share)
 	}
-	if q.guaranteed = after(q.guaranteed, s.share(c)); s.behind(c) > 0 {
+	q.guaranteed = after(q.guaranteed, s.share(c))
+	if s.behind(c) > 0 {
 		s.urgent = after(s.urgent, share+s.mostBehind()*(behindShare-share))
 	}
-	if q.served = max(q.served, s.turn); !c.immediate() {
-		s.turn, q.served, s.admissions = q.served, q.served+cost, s.admissions+1
+	q.served = max(q.served, s.turn)
+	if !c.immediate() {
+		s.turn = q.served
+		q.served += cost
+		s.admissions++
 		if !c.Idle() {
 			s.lastFair = now
 		}

@@ -94,7 +94,8 @@ func (s *Scheduler) TryBegin(c Class, bytes, ops int64) (op Op, retry time.Durat
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := s.now()
-	if s.advance(now); s.tryAdmit(c, request{bytes, ops, write}, now) {
+	s.advance(now)
+	if s.tryAdmit(c, request{bytes, ops, write}, now) {
 		return s.startOp(c, s.cost(bytes, ops), 0), 0
 	}
 	if s.yields(c, now) {
@@ -140,7 +141,8 @@ func (op Op) End() {
 		op.latency.note(took-op.transfer, op.admissions == s.admissions)
 		s.commits.last, s.commits.deadline = now, 0
 		s.window.committing += max(took-op.latency.usual, 0)
-		if s.commits.whole = min(s.commits.whole, now+syncGap); op.sync {
+		s.commits.whole = min(s.commits.whole, now+syncGap)
+		if op.sync {
 			s.commits.whole = 0
 		}
 		s.drain(now, took-op.transfer-op.latency.usual, op.sync)
@@ -155,7 +157,8 @@ func (op Op) End() {
 // than one burst, some work costs more than its price, or the rate is too high. Other work then pauses for the excess.
 func (s *Scheduler) drain(now, queued time.Duration, last bool) {
 	c := &s.commits
-	if c.queued += queued; !last {
+	c.queued += queued
+	if !last {
 		return
 	}
 	if excess := c.queued - burstTime - s.usualCommit(); excess > 0 && s.limit.known() {
@@ -268,7 +271,8 @@ func (s *Scheduler) FrameBytes(backlog int64) int64 {
 	if s.limit.known() && s.limit.nearCut() && !s.neighbor.trial {
 		queue = max(queueFrames*most, s.limit.rate*largeCommit*s.usualCommit().Seconds())
 	}
-	if s.queueBytes.Store(int64(queue)); !s.limit.nearCut() {
+	s.queueBytes.Store(int64(queue))
+	if !s.limit.nearCut() {
 		return math.MaxInt32
 	}
 	if s.neighbor.trial {

@@ -21,7 +21,8 @@ func Split[T any](list []T, size func(T) int) iter.Seq[[]T] {
 		for rest := list; len(rest) > 0; {
 			n := 1
 			for bytes := size(rest[0]); n < min(len(rest), itemsMax); n++ {
-				if bytes += size(rest[n]); bytes > bytesMax {
+				bytes += size(rest[n])
+				if bytes > bytesMax {
 					break
 				}
 			}

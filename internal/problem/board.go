@@ -117,7 +117,9 @@ func record(log *slog.Logger, k *Kind, subject string, err error, delay, memory 
 		e = entry{since: now}
 	}
 	begins := !e.shown && now.Sub(e.since) >= delay
-	e.detail, e.shown, e.expires = detail, e.shown || begins, time.Time{}
+	e.detail = detail
+	e.shown = e.shown || begins
+	e.expires = time.Time{}
 	if memory > 0 {
 		e.expires = now.Add(memory)
 	}

@@ -131,7 +131,9 @@ func (t Table) Select(names ...string) (selected Table) {
 // Adapt gives a setting the help and the default of another command. That command also decides what a zero means.
 func (t Table) Adapt(name, help, byDefault string) {
 	s := t.Find(name)
-	s.Help, s.Default, s.NoZero = help, byDefault, 0
+	s.Help = help
+	s.Default = byDefault
+	s.NoZero = 0
 }
 
 // Keys lists the keys of a workload file.

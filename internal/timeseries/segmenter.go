@@ -141,10 +141,14 @@ func (g *segmenter) contrast(a, b segment, e noise) float64 {
 func (g *segmenter) prune(list []segment) []segment {
 	for len(list) > 1 {
 		e := g.noise(list)
-		first, last, weakest := 0, 0, 1.0
+		first := 0
+		last := 0
+		weakest := 1.0
 		for i := 1; i < len(list); i++ {
 			if c := g.contrast(list[i-1], list[i], e); c < weakest {
-				first, last, weakest = i-1, i, c
+				first = i - 1
+				last = i
+				weakest = c
 			}
 		}
 		if last == 0 {
@@ -165,7 +169,9 @@ func (g *segmenter) findDip(list []segment, e noise) (first, last int) {
 	for i := range list {
 		for j := i + 2; j < len(list) && list[j].from-list[i].to < shortest; j++ {
 			if g.contrast(list[i], list[j], e) < 1 {
-				first, last, shortest = i, j, list[j].from-list[i].to
+				first = i
+				last = j
+				shortest = list[j].from - list[i].to
 			}
 		}
 	}
@@ -253,7 +259,9 @@ func fitLine(ys []float64) (first, last, squares float64) {
 	var xx, xy, yy float64
 	for i, y := range ys {
 		x := float64(i) - middle
-		xx, xy, yy = xx+x*x, xy+x*(y-level), yy+(y-level)*(y-level)
+		xx += x * x
+		xy += x * (y - level)
+		yy += (y - level) * (y - level)
 	}
 	slope := xy / xx
 	return level - slope*middle, level + slope*middle, yy - slope*xy

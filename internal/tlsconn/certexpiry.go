@@ -122,7 +122,9 @@ func (u InUse) check(now time.Time) (invalid, expiring error) {
 }
 
 func describeValidity(c *x509.Certificate, now time.Time) error {
-	noun, verb, at := "certificate", "expires at", c.NotAfter
+	noun := "certificate"
+	verb := "expires at"
+	at := c.NotAfter
 	if c.IsCA {
 		noun = "CA certificate"
 	}

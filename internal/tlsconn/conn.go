@@ -113,7 +113,8 @@ func (c *Conn) WriteBuffers(slices [][]byte) error {
 		for len(b) > 0 {
 			n := min(len(b), recordBytes-len(joined))
 			record := b[:n]
-			if b = b[n:]; len(joined) > 0 || n < min(recordBytes, left) {
+			b = b[n:]
+			if len(joined) > 0 || n < min(recordBytes, left) {
 				joined = append(joined, record...)
 				record = joined
 			}

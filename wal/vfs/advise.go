@@ -66,7 +66,8 @@ func Load(f File, off, n int64) (missed bool) {
 			break
 		}
 		await := false
-		if missed = true; s != nil {
+		missed = true
+		if s != nil {
 			s.scheduler.NoteRead(s.class, false)
 			if piece := s.readPiece(); n > piece {
 				n = piece - off%DirectAlign
@@ -74,7 +75,8 @@ func Load(f File, off, n int64) (missed bool) {
 			}
 			await = missing > 0 && s.scheduler.WaitLoad(s.class, missing, operations(missing))
 		}
-		if c.Load(off, n, missing); await {
+		c.Load(off, n, missing)
+		if await {
 			Advise(f, Random, 0, 0)
 			_, _ = s.File.ReadAt(make([]byte, 1), off+n-1) // the reader of the range reports an error
 			s.scheduler.Loaded()
@@ -99,7 +101,8 @@ func (o *osFile) Load(off, n, missing int64) {
 	for end := off + n; off < end && missing > 0; off += step {
 		Advise(o, WillNeed, off, end-off)
 		left := o.Missing(off, end-off)
-		if step, missing = missing-left, left; step <= 0 {
+		step, missing = missing-left, left
+		if step <= 0 {
 			step = loadStepBytes // the beginning was cached already, or the file ends
 			missing = o.Missing(off+step, end-off-step)
 		}

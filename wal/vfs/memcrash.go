@@ -124,7 +124,9 @@ func (n *memInode) crash(rng *rand.Rand) *memInode {
 
 // tear simulates a torn write of the unsynced page i. It chooses a version of the page separately for each sector.
 func (n *memInode) tear(i int, p float64, rng *rand.Rand) *memPage {
-	old, cur, older := page(n.syncedPages, i), page(n.pages, i), n.dirty[i]
+	old := page(n.syncedPages, i)
+	cur := page(n.pages, i)
+	older := n.dirty[i]
 	out := new(memPage)
 	for s := 0; s < pageBytes; s += sectorBytes {
 		from := old

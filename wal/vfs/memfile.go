@@ -113,7 +113,9 @@ func (n *memInode) read(p []byte, off int64, pages func(int) *memPage) (total in
 		} else {
 			copy(p[:c], pg[at:])
 		}
-		p, off, total = p[c:], off+int64(c), total+c
+		p = p[c:]
+		off += int64(c)
+		total += c
 	}
 	return total
 }

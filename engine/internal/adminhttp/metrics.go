@@ -210,7 +210,9 @@ func (c *collector) collectNode(ch chan<- prometheus.Metric) {
 }
 
 func (c *collector) collectReclaim(ch chan<- prometheus.Metric) {
-	moved, retention, shared := c.Offloader.Stats(), c.Retention.Stats(), c.Storage.Shared.Stats()
+	moved := c.Offloader.Stats()
+	retention := c.Retention.Stats()
+	shared := c.Storage.Shared.Stats()
 	count(ch, "dyno_moved_entries_total", "Entries copied from the log to partition files.", moved.Entries)
 	count(ch, "dyno_moved_bytes_total", "Bytes copied from the log to partition files.", moved.Bytes)
 	count(ch, "dyno_moved_segments_total", "Log segments emptied and released.", moved.Segments)

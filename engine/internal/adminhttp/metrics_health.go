@@ -124,7 +124,8 @@ func collectHealth(ch chan<- prometheus.Metric, h *diagnosis.Health) {
 		if g.Coordinator != h.Seen || g.Topic == "" {
 			continue
 		}
-		if own++; own > metricGroupsMax {
+		own++
+		if own > metricGroupsMax {
 			continue
 		}
 		if g.Lag >= 0 {

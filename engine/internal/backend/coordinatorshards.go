@@ -84,7 +84,8 @@ func (x *shardSet[S]) sync(led map[ids.Partition]*hosting.Replica) {
 	for p, s := range x.shards {
 		if !s.serves(led[p]) || x.stopped(s.shard) {
 			delete(x.shards, p)
-			if ended[p] = s; x.retire != nil {
+			ended[p] = s
+			if x.retire != nil {
 				x.retire(s.shard)
 			}
 		}

@@ -39,7 +39,9 @@ var _ kafka.Groups = (*Groups)(nil)
 // node becomes the leader of a partition.
 func StartGroups(b *Backend, raft *multiraft.Manager, wake lifecycle.Signal, log *slog.Logger) *Groups {
 	g := &Groups{meta: b.Meta, raft: raft, log: log, memory: newBudgets(b.Memory, log)}
-	g.backend, g.topic, g.wake = b, coordinator.Topic, wake
+	g.backend = b
+	g.topic = coordinator.Topic
+	g.wake = wake
 	g.shards = map[ids.Partition]termShard[*coordinator.Shard]{}
 	g.open = func(h *hosting.Replica, term ids.Term, barrier bool) *coordinator.Shard {
 		return coordinator.Open(g.config(h, term, barrier))

@@ -92,7 +92,9 @@ func (t *Transactions) awaitSites(ctx context.Context, h *hosting.Replica, index
 		if err != nil || len(lead.Members) == 0 {
 			return false
 		}
-		img, nodes, voters := t.backend.Meta.Image(), h.Nodes(), h.Group.Members().Voters
+		img := t.backend.Meta.Image()
+		nodes := h.Nodes()
+		voters := h.Group.Members().Voters
 		spanned, reached := map[string]bool{}, map[string]bool{}
 		for _, node := range nodes {
 			spanned[metastore.SiteOf(img, node)] = true

@@ -153,7 +153,8 @@ func (t *Transactions) serve(ctx context.Context, req *transactRequest) (resp tr
 	}
 	if req.Veto != nil {
 		s, err := t.at(t.backend.Replicas.Directory.ByName(txn.Topic, req.Veto.Partition))
-		if resp.Code = txn.Code(coordinator.CodeOf(err)); err == nil {
+		resp.Code = txn.Code(coordinator.CodeOf(err))
+		if err == nil {
 			resp.Code = s.Veto(ctx, req.Veto.Producer)
 		}
 		return resp
@@ -162,7 +163,8 @@ func (t *Transactions) serve(ctx context.Context, req *transactRequest) (resp tr
 		return transactResponse{Left: t.markLocally(ctx, req.Marker, req.Topics)}
 	}
 	s, err := t.of(req.Join.ID)
-	if resp.Code = txn.Code(coordinator.CodeOf(err)); err == nil {
+	resp.Code = txn.Code(coordinator.CodeOf(err))
+	if err == nil {
 		resp.StartMS, resp.Code = s.Join(ctx, *req.Join)
 	}
 	return resp
@@ -178,7 +180,8 @@ func (t *Transactions) send(ctx context.Context, to ids.NodeID, req transactRequ
 	if to == t.backend.Meta.Node {
 		return t.serve(ctx, &req)
 	}
-	if req.Cluster = t.backend.Dir.ClusterName(); to == 0 || t.client == nil ||
+	req.Cluster = t.backend.Dir.ClusterName()
+	if to == 0 || t.client == nil ||
 		t.client.Transact(ctx, to, req, &resp) != nil {
 		return transactResponse{Code: txn.NotAvailable, Left: req.Topics}
 	}
@@ -253,7 +256,8 @@ func (t *Transactions) findTopic(ctx context.Context, want txn.Partitions) (*met
 		}
 		limited, cancel := context.WithTimeout(ctx, sendTimeout)
 		err := t.backend.Meta.CatchUp(limited)
-		if cancel(); err != nil {
+		cancel()
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -167,7 +167,9 @@ func (n Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 		return n
 	}
-	p, from, to := number("partition", -2), number("from", -1), number("to", -1)
+	p := number("partition", -2)
+	from := number("from", -1)
+	to := number("to", -1)
 	generation, part := number("generation", 0), number("part", 0)
 	if p < 0 || p > math.MaxInt32 || from < -1 || to < -1 || generation < 0 || part < 0 || r.FormValue("topic") == "" {
 		http.Error(w, "want topic=NAME and partition=N, and from and to as offsets", http.StatusBadRequest)
@@ -190,7 +192,9 @@ func (n Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	sum, err := awaitChecksum(r.Context(), h, ids.Offset(from), ids.Offset(to), ids.LogIndex(generation), part)
-	sum.Node, sum.Topic, sum.Partition = n.Node, h.Name, h.Number
+	sum.Node = n.Node
+	sum.Topic = h.Name
+	sum.Partition = h.Number
 	if part > 0 && errors.Is(err, errCompacted) {
 		writeJSON(w, checked{Checksum: sum, Changed: true})
 		return

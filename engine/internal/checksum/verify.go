@@ -117,7 +117,8 @@ func comparePartition(ctx context.Context, client *http.Client, at map[ids.NodeI
 			problems = append(problems, "no replica could be read")
 		case len(problems) == 0 && !first:
 			more := out.Replicas[0].Bytes >= partBytes
-			if out.Replicas = joinParts(done, out.Replicas); more {
+			out.Replicas = joinParts(done, out.Replicas)
+			if more {
 				done, attempt = out.Replicas, 0
 				continue
 			}
@@ -191,7 +192,8 @@ func collectChecksums(ctx context.Context, client *http.Client, at map[ids.NodeI
 			(changed || sum.Changed || sum.Generation != out.Replicas[0].Generation):
 			out.Compacting = true
 		default:
-			if changed = changed || sum.Changed; query.Has("part") { // the other replicas must read the whole part
+			changed = changed || sum.Changed
+			if query.Has("part") { // the other replicas must read the whole part
 				query.Set("part", strconv.Itoa(math.MaxInt))
 			}
 			query.Set("generation", fmt.Sprint(sum.Generation))

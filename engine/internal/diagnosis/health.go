@@ -169,7 +169,9 @@ func assess(f *facts) *Health {
 }
 
 func (a *assessment) checkMajority() {
-	voters, running, elected := 0, 0, false
+	voters := 0
+	running := 0
+	elected := false
 	for id, r := range a.answers {
 		if errors.Is(r.err, errNotAsked) {
 			return
@@ -204,7 +206,10 @@ func (a *assessment) checkNode(id ids.NodeID) {
 	}
 	b, known := a.image.Broker(id)
 	if known {
-		n.State, n.Kafka, n.Admin, n.Rack = brokerState(b), b.Kafka, b.Admin, b.Rack
+		n.State = brokerState(b)
+		n.Kafka = b.Kafka
+		n.Admin = b.Admin
+		n.Rack = b.Rack
 	}
 	switch {
 	case errors.Is(r.err, errNotAsked) || n.State == stateAdded && !r.running():
@@ -278,7 +283,9 @@ func (a *assessment) lastHeard(id ids.NodeID) string {
 // diskUse says how much space a node has left, and who uses the rest.
 func (a *assessment) diskUse(r *answer) string {
 	text := fmt.Sprintf("%s of %s are free.", formatBytes(r.Disk.FreeBytes), formatBytes(r.Disk.SizeBytes))
-	sum, largest, most := r.topicBytes(), "", int64(0)
+	sum := r.topicBytes()
+	largest := ""
+	most := int64(0)
 	for _, local := range r.Topics {
 		if t, ok := a.image.TopicByID(local.ID); ok && local.Bytes > most {
 			largest, most = t.Name, local.Bytes

@@ -72,7 +72,10 @@ func (a *assessment) checkTopics() {
 
 // checkPartitions checks the partitions of one topic. leaders holds the nodes that report leading them.
 func (a *assessment) checkPartitions(t *metadata.Topic, out *TopicHealth, leaders map[ids.Partition]ids.NodeID) {
-	minInSync, tooFew, refusing, refusal := 0, 0, 0, ""
+	minInSync := 0
+	tooFew := 0
+	refusing := 0
+	refusal := ""
 	if a.configs != nil {
 		settings := a.configs.TopicSettings(t)
 		minInSync, out.CleanupPolicy = settings.MinInsyncReplicas, cleanupPolicy(&settings)

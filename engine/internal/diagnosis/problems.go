@@ -137,7 +137,9 @@ func (a *assessment) mergeReported() {
 
 // summarize lists the problems and derives the state from the gravest problem.
 func (a *assessment) summarize() {
-	a.State, a.Summary, a.Problems = "healthy", "healthy: no problems", []Problem{}
+	a.State = "healthy"
+	a.Summary = "healthy: no problems"
+	a.Problems = []Problem{}
 	var titles []string
 	// A node's own problems often explain why its replicas are out of sync, or why consumers are stuck.
 	all := slices.Concat(a.found[:outOfSync], a.reported, a.found[outOfSync:])

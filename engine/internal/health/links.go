@@ -55,7 +55,9 @@ func (n *neighbor) reports() bool { return n.report.run != 0 }
 // accept stores a report unless it is older than the last one.
 func (n *neighbor) accept(r *report) {
 	if r.run != n.report.run { // a restart says nothing about the link
-		n.link, n.reach, n.meter.stamp = damper{}, damper{}, 0
+		n.link = damper{}
+		n.reach = damper{}
+		n.meter.stamp = 0
 		n.largePings.clear()
 		n.largePings.echoAt = time.Now()
 	} else if r.sent < n.report.sent {
@@ -89,7 +91,8 @@ func (v *View) updateLinks(now time.Time, elapsed time.Duration) {
 			n.reachedAt = now
 		}
 		n.reach.observe(reached, now, linkHolds)
-		if n.silent += min(elapsed, v.timeout); reached { // a longer time means that this process was paused
+		n.silent += min(elapsed, v.timeout)
+		if reached { // a longer time means that this process was paused
 			n.silent = 0
 		}
 	}
@@ -115,7 +118,9 @@ func (v *View) chooseBridge(to, current ids.NodeID) (bridge ids.NodeID, links in
 			cost++
 		}
 		if cost < lowest {
-			bridge, links, lowest = n.id, n.report.routes[at].links+1, cost
+			bridge = n.id
+			links = n.report.routes[at].links + 1
+			lowest = cost
 		}
 	}
 	return bridge, links

@@ -105,7 +105,11 @@ func (r *router) pace(n *neighbor, batch []transport.Envelope) {
 	}
 	defer p.mu.Unlock()
 	if len(p.queue) == 0 && time.Since(p.pingedAt) > baseWindow {
-		p.queued, p.rate, p.calm, p.futile, p.doublings = map[ids.GroupID]*queuedGroup{}, 0, restartAfter, 0, 0
+		p.queued = map[ids.GroupID]*queuedGroup{}
+		p.rate = 0
+		p.calm = restartAfter
+		p.futile = 0
+		p.doublings = 0
 	}
 	passing := make([]transport.Envelope, 0, len(batch))
 	for i, e := range batch {
@@ -151,7 +155,9 @@ func (p *pacer) add(e transport.Envelope) {
 			return
 		case repeats: // the probe has grown, and its queued entries keep their place
 			queued := g.last - m.Index
-			m.Index, m.LogTerm, m.Entries = g.last, m.Entries[queued-1].Term, m.Entries[queued:]
+			m.Index = g.last
+			m.LogTerm = m.Entries[queued-1].Term
+			m.Entries = m.Entries[queued:]
 		default:
 			if g.count > 0 && (m.Term != g.term || m.Index < g.last) {
 				p.drop(e.Group)
@@ -245,7 +251,9 @@ func (p *pacer) takePiece(room int) (piece transport.Envelope) {
 	}
 	if count < len(m.Entries) {
 		piece.Message.Entries = m.Entries[:count:count]
-		m.Index, m.LogTerm, m.Entries = m.Entries[count-1].Index, m.Entries[count-1].Term, m.Entries[count:]
+		m.Index = m.Entries[count-1].Index
+		m.LogTerm = m.Entries[count-1].Term
+		m.Entries = m.Entries[count:]
 		return piece
 	}
 	if g := p.queued[piece.Group]; g.count > 1 {
@@ -265,14 +273,17 @@ func (p *pacer) onPong(roundTrip, heartbeat time.Duration, direct bool) {
 		heartbeat = 0
 	}
 	if age := time.Since(p.baseSince); age > 2*baseWindow || direct != p.baseDirect {
-		p.base, p.baseSince, p.baseDirect = [2]time.Duration{}, time.Now(), direct
+		p.base = [2]time.Duration{}
+		p.baseSince = time.Now()
+		p.baseDirect = direct
 	} else if age > baseWindow {
 		p.base, p.baseSince = [2]time.Duration{1: p.base[0]}, time.Now()
 		p.doublings = max(p.doublings-1, 0)
 	}
 	p.base[0] = min(cmp.Or(p.base[0], roundTrip), roundTrip, cmp.Or(heartbeat, roundTrip))
 	if roundTrip-min(p.base[0], cmp.Or(p.base[1], roundTrip)) > queueDelayMax<<p.doublings {
-		if p.delayed++; p.delayed%pingsPerStep == 0 {
+		p.delayed++
+		if p.delayed%pingsPerStep == 0 {
 			p.slowDown()
 		}
 	} else {
@@ -296,7 +307,8 @@ func (p *pacer) slowDown() {
 
 func (p *pacer) speedUp() {
 	factor := growth
-	if p.calm++; p.calm > restartAfter {
+	p.calm++
+	if p.calm > restartAfter {
 		factor = startGrowth
 	}
 	if p.limited {
@@ -312,8 +324,11 @@ func (p *pacer) speedUp() {
 func (v *View) Close() error {
 	for _, n := range v.list() {
 		n.pacer.mu.Lock()
-		n.pacer.closed, n.pacer.queue, n.pacer.bytes = true, nil, 0
-		if clear(n.pacer.queued); n.pacer.timer != nil {
+		n.pacer.closed = true
+		n.pacer.queue = nil
+		n.pacer.bytes = 0
+		clear(n.pacer.queued)
+		if n.pacer.timer != nil {
 			n.pacer.timer.Stop()
 		}
 		n.pacer.mu.Unlock()

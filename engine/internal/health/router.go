@@ -216,7 +216,9 @@ func (h *receiver) onNodeMessage(from ids.NodeID, data []byte, direct bool) {
 func (v *View) reportFor(to ids.NodeID) (report, ids.NodeID) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	n, r, now := v.add(to), v.own, time.Now()
+	n := v.add(to)
+	r := v.own
+	now := time.Now()
 	n.used, r.sent, r.delay = now, now.Sub(v.started), n.meter.last
 	r.flags |= flagIf(now.Sub(n.heardDirect) < v.timeout, hearsYou)
 	r.flags |= flagIf(now.Sub(n.heard) < v.timeout, hearsYouAtAll)
@@ -246,7 +248,8 @@ func (v *View) onHeartbeat(from ids.NodeID, data []byte, direct bool) (urgent bo
 	n.accept(&r)
 	n.answersPings.Store(n.reports())
 	n.noFollowerReads.Store(n.report.has(noFollowerReads))
-	if n.heard, n.used = now, now; !direct {
+	n.heard, n.used = now, now
+	if !direct {
 		return urgent
 	}
 	n.heardDirect = now

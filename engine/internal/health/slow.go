@@ -87,7 +87,9 @@ func (j *judge) observe(c comparison, now time.Time) {
 			j.score = 0
 		}
 	case c.exceeds(strictness):
-		j.unknown, j.score, j.evidence = 0, min(j.score+strictness, slowSeconds), c
+		j.unknown = 0
+		j.score = min(j.score+strictness, slowSeconds)
+		j.evidence = c
 	default:
 		j.unknown, j.score = 0, max(j.score-1, 0)
 	}
@@ -103,10 +105,14 @@ func (v *View) measure(local *Local, now time.Time) {
 		v.own.disk.latency = (local.Disk.Time - v.disk.Time) / time.Duration(syncs)
 	}
 	var links []*neighbor
-	sent, received, current := local.Clients.Sent-v.clients.Sent, local.Clients.Received-v.clients.Received, int64(0)
+	sent := local.Clients.Sent - v.clients.Sent
+	received := local.Clients.Received - v.clients.Received
+	current := int64(0)
 	for _, n := range v.list() {
 		m, bytes := &n.meter, n.sent.Swap(0)
-		m.last, m.least, m.busy = cmp.Or(m.least, m.last), 0, bytes > 0
+		m.last = cmp.Or(m.least, m.last)
+		m.least = 0
+		m.busy = bytes > 0
 		sent, received = sent+bytes, received+n.received.Swap(0)
 		current = max(current, n.sentCurrent.Swap(0))
 		n.roundTrip.Store(int64(m.last))
@@ -120,7 +126,9 @@ func (v *View) measure(local *Local, now time.Time) {
 	for _, n := range v.list() {
 		n.meter.others = medianWithout(links, n)
 	}
-	v.disk, v.clients, v.measuredAt = local.Disk, local.Clients, now
+	v.disk = local.Disk
+	v.clients = local.Clients
+	v.measuredAt = now
 	v.diskJudge.observe(v.compareDisks(), now)
 	v.linkJudge.observe(v.compareLinks(links), now)
 }
@@ -153,7 +161,8 @@ func (v *View) compareDisks() comparison {
 	if own.latency == 0 || len(others) == 0 {
 		return comparison{}
 	}
-	if slices.Sort(others); mutant.AbsoluteSlowness.On() && v.cfg.Node == 1 {
+	slices.Sort(others)
+	if mutant.AbsoluteSlowness.On() && v.cfg.Node == 1 {
 		return comparison{own.latency, time.Microsecond, diskMargin}
 	}
 	return comparison{own.latency, others[len(others)/2], diskMargin}
@@ -165,7 +174,8 @@ func (v *View) compareLinks(links []*neighbor) comparison {
 	busiest := int64(0)
 	for _, n := range links {
 		reference := n.report.otherLinks.latency
-		if busiest = max(busiest, n.report.otherLinks.bytesPerSecond); reference == 0 {
+		busiest = max(busiest, n.report.otherLinks.bytesPerSecond)
+		if reference == 0 {
 			continue
 		}
 		if v.siteOf(n.id) != v.siteOf(v.cfg.Node) { // a distant site is not slow unless its link was once faster

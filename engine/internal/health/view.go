@@ -201,7 +201,9 @@ func (v *View) Of(node ids.NodeID) State {
 	}); ok {
 		s = states[at]
 	} else if node == v.cfg.Node {
-		s.Reached, s.Steady, s.Reports = true, true, true
+		s.Reached = true
+		s.Steady = true
+		s.Reports = true
 	}
 	b, registered := v.cfg.Image().Broker(node)
 	s.Fenced, s.Draining = !registered || b.Fenced, registered && b.Draining
@@ -307,7 +309,8 @@ func (v *View) update(local *Local) (changed bool) {
 		states = append(states, s)
 	}
 	slices.SortFunc(states, func(a, b State) int { return cmp.Compare(a.Node, b.Node) })
-	if v.scratch = states; slices.Equal(*v.states.Load(), states) {
+	v.scratch = states
+	if slices.Equal(*v.states.Load(), states) {
 		return false
 	}
 	v.states.Store(new(slices.Clone(states)))

@@ -26,7 +26,8 @@ type commitSample struct {
 // Record notes the commit index, and the index up to which all followers have stored the log. Lag then measures up to
 // the given limit.
 func (c *CommitTimes) Record(now time.Time, commit, stored ids.LogIndex, limit time.Duration) {
-	if c.previous, c.last = c.last, commit; c.previous == 0 {
+	c.previous, c.last = c.last, commit
+	if c.previous == 0 {
 		c.previous = commit
 	}
 	if n := len(c.samples); commit > stored &&

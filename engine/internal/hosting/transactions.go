@@ -29,7 +29,9 @@ func (s Submitted) Wait(ctx context.Context) error {
 // submit proposes a batch that does not come from a producer, so min.insync.replicas does not apply.
 func (r *Replica) submit(a *partition.Append) Submitted {
 	done := make(Submitted, 1)
-	a.Wait, a.Reply, a.AppendTimeMS = replica.WaitCommit, done, -1
+	a.Wait = replica.WaitCommit
+	a.Reply = done
+	a.AppendTimeMS = -1
 	if err := r.Group.Propose(a.Bind()); err != nil {
 		done <- err
 	}

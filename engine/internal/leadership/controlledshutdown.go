@@ -119,7 +119,8 @@ func countDependent(img *metadata.Image, self ids.NodeID, of func(ids.NodeID) he
 		running, dependable := 1, 0 // only the first count includes this node
 		for _, node := range p.ISR {
 			if s := of(node); node != self && !s.Down() {
-				if running++; s.Dependable() {
+				running++
+				if s.Dependable() {
 					dependable++
 				}
 			}

@@ -71,7 +71,9 @@ type isrRule struct {
 // inSync returns the in-sync nodes in ascending order, using the given empty slice as its buffer. The "before" slice is
 // the previous in-sync set. It must be called once in each round.
 func (rule *isrRule) inSync(in []ids.NodeID, r ledReplica, before []ids.NodeID) []ids.NodeID {
-	v, times, stored := r.view, &r.Leadership.Commits, r.view.Commit
+	v := r.view
+	times := &r.Leadership.Commits
+	stored := r.view.Commit
 	for _, m := range v.Members {
 		stored = min(stored, m.Match)
 	}

@@ -73,7 +73,9 @@ type Loop struct {
 // NewLoop returns a Loop that is not running yet.
 func NewLoop(cfg *Config, registration Registration) *Loop {
 	l := &Loop{cfg: cfg}
-	l.Disk.cfg, l.Disk.registration, l.HandOver.cfg = cfg, registration, cfg
+	l.Disk.cfg = cfg
+	l.Disk.registration = registration
+	l.HandOver.cfg = cfg
 	l.isr = isrTracker{cfg: cfg, lags: &l.Lags}
 	l.Stalls.health, l.Stalls.waits = cfg.Health, map[ids.GroupID]wait{}
 	return l
@@ -100,7 +102,8 @@ func (l *Loop) Start(pending *Pending) *lifecycle.Loop {
 				if full {
 					fullDue = time.Now().Add(roundInterval)
 				}
-				if due = fullDue; moving {
+				due = fullDue
+				if moving {
 					runIn(movingInterval)
 				} else {
 					runIn(roundInterval)

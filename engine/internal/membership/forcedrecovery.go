@@ -215,7 +215,8 @@ func (c *leaderCheck) round(ctx context.Context) {
 		return
 	}
 	if c.hasLeader(ctx) {
-		if c.led++; c.led%givenUpRounds == 0 {
+		c.led++
+		if c.led%givenUpRounds == 0 {
 			c.askFencedNodes(ctx)
 		}
 		return
@@ -273,7 +274,9 @@ func estimateLoss(v metadata.View, nodes []ids.NodeID) admin.Loss {
 	for _, t := range topics {
 		minSites := metastore.MinSites(v, t)
 		for i := range t.Partitions {
-			p, lostSites, left := &t.Partitions[i], map[string]bool{}, 0
+			p := &t.Partitions[i]
+			lostSites := map[string]bool{}
+			left := 0
 			for _, r := range p.Replicas {
 				if slices.Contains(nodes, r.Node) {
 					lostSites[metastore.SiteOf(v.Image, r.Node)] = true

@@ -78,7 +78,9 @@ func (m *Manager) rejoin(empty bool, damage error, keep func(context.Context) bo
 			if damage != nil {
 				meta.Loss = &datadir.Loss{Directory: meta.Directory, Cause: damage.Error()}
 			}
-			meta.Rejoin, meta.Directory, meta.Place = true, directory, membership
+			meta.Rejoin = true
+			meta.Directory = directory
+			meta.Place = membership
 			meta.Identity = m.Peers.Identity()
 			if !empty {
 				meta.Life++
@@ -119,7 +121,8 @@ func (m *Manager) awaitReadmission(directory string, keep func(context.Context) 
 			}
 			// One node of another cluster may be due to an outdated address.
 			if refusal := foreignError(err); refusal != nil {
-				if foreign++; foreign == len(contacts) {
+				foreign++
+				if foreign == len(contacts) {
 					return nil, refusal
 				}
 			}

@@ -130,7 +130,8 @@ func (n Node) sizeBuffers(b *Budgets, percent int64) {
 	// The Fetch responses shrink last, because the node disconnects slow consumers when this budget is used up.
 	b.Fetches = n.shares(min(2*percent, 100))(8, 1<<30)
 	b.Mailbox, b.ReadAhead = share(8*workers, 64<<20), share(32*workers, 32<<20)
-	if b.PeerQueue = min(share(8, 64<<20), share(16, 64<<20)+queueSlack); n.HasPeers {
+	b.PeerQueue = min(share(8, 64<<20), share(16, 64<<20)+queueSlack)
+	if n.HasPeers {
 		b.PeerQueues = poolFor(b.PeerQueue)
 	}
 	// Without room for a whole segment, the offloader reads each entry from the disk by itself. The smallest nodes

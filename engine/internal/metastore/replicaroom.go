@@ -113,8 +113,11 @@ func (s *Store) reserveRoom(encoded []byte, planned bool) (release func(), err e
 	r := &s.room
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	img, added, proposed := s.Image(), map[ids.NodeID]int{}, map[ids.NodeID]int{}
-	if countAdded(added, img, rec); len(added) == 0 {
+	img := s.Image()
+	added := map[ids.NodeID]int{}
+	proposed := map[ids.NodeID]int{}
+	countAdded(added, img, rec)
+	if len(added) == 0 {
 		return func() {}, nil
 	}
 	r.update(img)

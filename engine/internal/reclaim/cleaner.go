@@ -175,7 +175,8 @@ func (c *Cleaner) Clean(ctx context.Context) {
 			}
 			return done || err != nil
 		})
-		if c.publish(); len(c.jobs)+len(waiting) == 0 {
+		c.publish()
+		if len(c.jobs)+len(waiting) == 0 {
 			return
 		} else if paused > 0 && paused == len(c.jobs) {
 			sleep.For(ctx, busyInterval) // the loop checks the context
@@ -196,7 +197,8 @@ func (c *Cleaner) survey(waiting []*hosting.Replica) []*hosting.Replica {
 	}
 	c.measureSpace(compacted)
 	for _, r := range compacted {
-		if r.SpareRecent(time.Now(), c.space.recent); r.Group.Status().State != replica.Leader {
+		r.SpareRecent(time.Now(), c.space.recent)
+		if r.Group.Status().State != replica.Leader {
 			continue
 		}
 		c.space.led = append(c.space.led, r)

@@ -65,7 +65,8 @@ func (c *Cleaner) measureSpace(compacted []*hosting.Replica) {
 	}
 	if len(compacted) > 0 {
 		free := min(c.cfg.Room(), math.MaxInt64/2)
-		if s.slack = free; c.cfg.WALBytes != nil {
+		s.slack = free
+		if c.cfg.WALBytes != nil {
 			size, budget := c.cfg.WALBytes()
 			s.slack -= max(budget-size, 0)
 		}

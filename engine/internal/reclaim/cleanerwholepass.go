@@ -29,7 +29,8 @@ func (c *Cleaner) wholePass(j *cleanJob, now *partition.Situation, failedBefore 
 func (c *Cleaner) rehearse(r *hosting.Replica, run func(check func([]byte) error) error) error {
 	var total int64
 	err := run(func(carrier []byte) error {
-		if total += int64(len(carrier)); len(carrier) > c.cfg.EntryBytesMax {
+		total += int64(len(carrier))
+		if len(carrier) > c.cfg.EntryBytesMax {
 			return fmt.Errorf("%w: a cleaned batch needs %d bytes, and the log accepts %d", partition.ErrBatchTooLarge,
 				len(carrier), c.cfg.EntryBytesMax)
 		}

@@ -50,7 +50,8 @@ const (
 
 // pace counts a read, and waits for the rate limit.
 func (j *cleanJob) pace(bytes int) error {
-	if j.c.read.Add(int64(bytes)); j.r.Group.Status().Term != j.term {
+	j.c.read.Add(int64(bytes))
+	if j.r.Group.Status().Term != j.term {
 		return replica.ErrNotLeader
 	}
 	return j.pacer.spend(j.ctx, bytes)
@@ -70,7 +71,8 @@ func (j *cleanJob) append(entry []byte, first bool) error {
 	if err := j.awaitRoom(len(entry)); err != nil {
 		return err
 	}
-	if j.submit(entry); first {
+	j.submit(entry)
+	if first {
 		return j.settle(0)
 	}
 	return nil

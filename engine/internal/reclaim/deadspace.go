@@ -46,7 +46,9 @@ func (o *Offloader) collect(ctx context.Context) error {
 	if o.inLoop && occupied && !urgent {
 		aside, stop := context.WithCancel(ctx)
 		result := make(chan error, 1)
-		o.collected, o.stopCollect, o.collectedAt = result, stop, time.Now()
+		o.collected = result
+		o.stopCollect = stop
+		o.collectedAt = time.Now()
 		go func() { result <- o.collectUntil(thorough, nil, func() bool { return aside.Err() != nil }) }()
 		return earlier
 	}

@@ -100,7 +100,8 @@ func NewEraser(cfg EraserConfig) *Eraser {
 	if cfg.Saved != nil && (json.Unmarshal(cfg.Saved, &e.ledger) != nil || e.ledger.Format != ledgerFormat) {
 		e.ledger = ledger{DueMS: 1}
 	}
-	if e.ledger.Format = ledgerFormat; e.ledger.Replicas == nil {
+	e.ledger.Format = ledgerFormat
+	if e.ledger.Replicas == nil {
 		e.ledger.Replicas = map[ids.GroupID]deletions{}
 	}
 	if e.ledger.Segments == nil {
@@ -126,7 +127,8 @@ func (e *Eraser) Round(ctx context.Context) {
 	}
 	var err error
 	if !e.due.IsZero() && !time.Now().Before(e.due) {
-		if err = e.erase(ctx); ctx.Err() != nil {
+		err = e.erase(ctx)
+		if ctx.Err() != nil {
 			return
 		} else if err == nil {
 			e.due, e.ledger.DueMS, e.ledger.Replicas, e.unsaved, e.drained = time.Time{}, 0, maps.Clone(now), true, 0
@@ -157,7 +159,8 @@ func (e *Eraser) look() map[ids.GroupID]deletions {
 			d.Hollows && !old.Hollows && (d.LogStart > 0 || d.Revision > 0) {
 			e.schedule(d.LagMS)
 		}
-		if now[g] = d; !known || old.LagMS != d.LagMS {
+		now[g] = d
+		if !known || old.LagMS != d.LagMS {
 			old.LagMS = d.LagMS
 			e.ledger.Replicas[g], e.unsaved = old, true
 		}
@@ -265,7 +268,9 @@ const hurrySteps, hurryDivisor = 8, 8
 
 // hurry raises the guaranteed share of reclaiming as time passes, until the returned function is called.
 func (e *Eraser) hurry(ctx context.Context) (stop func()) {
-	disk, due, within := e.cfg.Scheduler, time.UnixMilli(e.ledger.DueMS), e.cfg.Within
+	disk := e.cfg.Scheduler
+	due := time.UnixMilli(e.ledger.DueMS)
+	within := e.cfg.Within
 	for _, d := range e.ledger.Replicas {
 		within = min(within, e.within(d.LagMS))
 	}

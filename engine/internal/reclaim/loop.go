@@ -113,7 +113,9 @@ func (l *Loop) run(ctx context.Context) {
 // report logs a failed round, unless the same kind of failure was logged recently. A full disk is only a warning here,
 // because the node logs an error when it begins to refuse records.
 func (l *Loop) report(err error, now time.Time) {
-	level, text, last := slog.LevelError, "failed to reclaim disk space; will retry", &l.loggedError
+	level := slog.LevelError
+	text := "failed to reclaim disk space; will retry"
+	last := &l.loggedError
 	if hosting.IsDiskFull(err) || errors.Is(err, wal.ErrDiskFull) {
 		level, last = slog.LevelWarn, &l.loggedFull
 		text = "the disk is too full to offload the WAL: shorten retention, delete records or topics, or add space"

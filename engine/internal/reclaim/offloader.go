@@ -268,7 +268,9 @@ func (o *Offloader) nextSegments(limit int) (segments []wal.SegmentInfo) {
 		if !ok || len(segments) > 0 && enough {
 			break
 		}
-		segments, seq, bytes = append(segments, seg), seg.Seq, bytes+seg.Bytes
+		segments = append(segments, seg)
+		seq = seg.Seq
+		bytes += seg.Bytes
 		indexNeeded -= segmentCost(&seg)
 		wanted = max(wanted, passSegmentsMin*o.cfg.SegmentBytes, int64(len(seg.Runs))*passStreamBytes)
 	}
@@ -309,7 +311,9 @@ func (o *Offloader) emptyWithoutRoom(ctx context.Context, seg wal.SegmentInfo) e
 	return o.cfg.Reserve.use(func() error {
 		pinned, pinnedIndex := o.roundPinned, o.roundPinnedIndex
 		p := o.newPass([]wal.SegmentInfo{seg})
-		o.roundPinned, o.roundPinnedIndex, p.shareAll = pinned, pinnedIndex, true
+		o.roundPinned = pinned
+		o.roundPinnedIndex = pinnedIndex
+		p.shareAll = true
 		if !o.reserves().MayShare(p.stayingBytes(), log.Room()) {
 			return wal.ErrDiskFull
 		}
@@ -375,7 +379,8 @@ func (o *Offloader) blocksEmptier(oldest uint64) bool {
 	var emptier uint64
 	for seg, ok := o.cfg.WAL.Next(0); ok; seg, ok = o.cfg.WAL.Next(seg.Seq) {
 		n := liveBytes(&seg)
-		if live += n; n <= o.reserves().RewriteBytes() {
+		live += n
+		if n <= o.reserves().RewriteBytes() {
 			emptier = seg.Seq
 		}
 	}

@@ -48,7 +48,9 @@ func (o *Offloader) CheckReplay(memoryBytes int64) error {
 
 // BeginReplay prepares the start of a node. No round may run until Replay.End has returned.
 func (o *Offloader) BeginReplay() *Replay {
-	p, index, log := &Replay{o: o, turn: sleep.NewMutex()}, o.cfg.Index, o.cfg.WAL
+	p := &Replay{o: o, turn: sleep.NewMutex()}
+	index := o.cfg.Index
+	log := o.cfg.WAL
 	if index.above(1) <= 0 || mutant.NoReplayOffload.On() {
 		return p
 	}

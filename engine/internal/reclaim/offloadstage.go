@@ -125,7 +125,8 @@ func (o *Offloader) copyEntries(r *hosting.Replica, first, last ids.LogIndex, ob
 			if err = o.copyEntries(r, first, bad-1, obsolete); err == nil {
 				err = o.copyDamaged(r, bad, damage)
 			}
-			if first = bad + 1; err == nil {
+			first = bad + 1
+			if err == nil {
 				continue
 			}
 		}

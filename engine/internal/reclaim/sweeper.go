@@ -110,7 +110,8 @@ func (s *Sweeper) sweepOnce(ctx context.Context) (busy bool) {
 	var failure error
 	heldBack, measure := 0, sync.OnceValue(s.need)
 	for _, r := range s.Replicas.List() {
-		if r.ExpireRefusals(time.Now()); r.Settings().Compact && r.CleansInSteps() && !hosting.IsInternal(r.Name) {
+		r.ExpireRefusals(time.Now())
+		if r.Settings().Compact && r.CleansInSteps() && !hosting.IsInternal(r.Name) {
 			heldBack = diskreserve.CompactionSegments
 		}
 		if r.Plain() && !r.Settings().Compact || ctx.Err() != nil {
@@ -132,7 +133,8 @@ func (s *Sweeper) sweepOnce(ctx context.Context) (busy bool) {
 			failure = fmt.Errorf("%s/%d: %w", r.Name, r.Number, err)
 		}
 	}
-	if s.forgetRemoved(); s.WAL != nil && !mutant.NoCleaningReserve.On() {
+	s.forgetRemoved()
+	if s.WAL != nil && !mutant.NoCleaningReserve.On() {
 		s.WAL.HoldBack(heldBack)
 	}
 	problem.Attempt(s.Logger, problem.TaskFailing, "free obsolete data", failure)
@@ -424,7 +426,9 @@ func (s *Sweeper) obstacle(r *hosting.Replica, garbageShare float64, allowance i
 		needed += float64(f.Bytes - f.CoveredBytes)
 		gain := cost - needed*min(2*garbageShare, 1)
 		if gain > best && cost >= float64(min(obstructedBytesMin, r.Settings().SegmentBytes, allowance)) {
-			best, before, below = gain, f.Last+1, f.End
+			best = gain
+			before = f.Last + 1
+			below = f.End
 		}
 	}
 	return before, below

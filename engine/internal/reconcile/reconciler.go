@@ -171,7 +171,9 @@ func campaign(list []newPartition) (again []newPartition) {
 func (c *Reconciler) Await(ctx context.Context, index ids.LogIndex, topic ids.TopicID) error {
 	for {
 		c.mu.Lock()
-		applied, err, round := c.applied, errors.Join(c.errs[topic]...), c.round
+		applied := c.applied
+		err := errors.Join(c.errs[topic]...)
+		round := c.round
 		c.mu.Unlock()
 		if applied >= index {
 			return err
@@ -207,7 +209,9 @@ func (c *Reconciler) reconcile(full bool) error {
 	for _, t := range visit.topics {
 		settings := partition.Settings(view.TopicSettings(t))
 		if hosting.IsInternal(t.Name) { // a coordinator needs the last record of each key, however old it is
-			settings.RetentionMS, settings.RetentionBytes, settings.Restoring = -1, -1, false
+			settings.RetentionMS = -1
+			settings.RetentionBytes = -1
+			settings.Restoring = false
 			settings.SegmentBytes = min(settings.SegmentBytes, internalSegmentBytes(&settings))
 		}
 		minSites := metastore.MinSites(view, t)
@@ -350,7 +354,8 @@ func (c *Reconciler) wanted(visit scope) assignment {
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
 			id := p.On(c.Meta.Node)
-			if wanted.replicas[p.Group] = id; id == 0 {
+			wanted.replicas[p.Group] = id
+			if id == 0 {
 				continue
 			}
 			c.copier.stopIfRecovered(p, id)

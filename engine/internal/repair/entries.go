@@ -215,7 +215,9 @@ func (r *Repairer) eitherHollow(t *target, e *store.Entry) bool {
 // repairFiles writes the leading copies that are hollow, or the leading copies that are not hollow, and returns their
 // number. A hollow copy proves that the damaged batch is obsolete.
 func repairFiles(open *hosting.Replica, copies []store.Entry) (n int, err error) {
-	files, hollow, known := open.Files, partition.IsHollow(copies[0].Data), map[ids.LogIndex][]byte{}
+	files := open.Files
+	hollow := partition.IsHollow(copies[0].Data)
+	known := map[ids.LogIndex][]byte{}
 	for ; n < len(copies) && partition.IsHollow(copies[n].Data) == hollow; n++ {
 		known[copies[n].Index] = copies[n].Data
 	}

@@ -52,7 +52,10 @@ var errNoCopy = errors.New("the response has no usable copy")
 // if a response was accepted. If the callback finds that a copy is wrong, ask continues with the next node.
 func (r *Repairer) ask(ctx context.Context, t *target, req admin.Copy, use func(*admin.Copied) error) (*answers,
 	error) {
-	req.Cluster, req.Group, req.Topic, req.Partition = r.Dir.ClusterName(), t.group, t.topic, t.number
+	req.Cluster = r.Dir.ClusterName()
+	req.Group = t.group
+	req.Topic = t.topic
+	req.Partition = t.number
 	a := &answers{run: int(req.To - req.From)}
 	for _, node := range slices.Concat([]ids.NodeID{r.Dir.Node}, t.others) {
 		c, err := r.request(ctx, node, req)
@@ -70,7 +73,8 @@ func (r *Repairer) ask(ctx context.Context, t *target, req admin.Copy, use func(
 		case !errors.Is(err, errNoCopy):
 			return nil, err
 		}
-		if a.run = min(a.run, max(c.Damaged, 1)); node != r.Dir.Node {
+		a.run = min(a.run, max(c.Damaged, 1))
+		if node != r.Dir.Node {
 			a.peers = append(a.peers, c)
 		}
 	}

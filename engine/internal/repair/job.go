@@ -134,7 +134,9 @@ func (r *Repairer) repairPiece(ctx context.Context, j *job, t *target) error {
 	p, err := r.verify(t, s)
 	if hosting.IsDamage(err) {
 		j.needsRebuild(err)
-		j.later, p, err = addSpan(j.later, s), piece{next: s.Hi}, nil
+		j.later = addSpan(j.later, s)
+		p = piece{next: s.Hi}
+		err = nil
 	}
 	if err != nil {
 		return err
@@ -164,7 +166,8 @@ func (r *Repairer) repairPiece(ctx context.Context, j *job, t *target) error {
 	if n := len(p.flaws); n > 0 && p.flaws[n-1].Hi >= s.Hi {
 		j.todo[0].Hi = p.next + lookAhead
 	}
-	if j.todo[0].Lo = p.next; p.next >= j.todo[0].Hi {
+	j.todo[0].Lo = p.next
+	if p.next >= j.todo[0].Hi {
 		j.todo = j.todo[1:]
 	}
 	return nil

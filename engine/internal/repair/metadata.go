@@ -33,7 +33,9 @@ func (r *Repairer) metadataTarget() *target {
 // Metadata repairs the log and the snapshot of the metadata before they are loaded. It waits for the nodes that may
 // have good copies. It returns an error that wraps wal.ErrCorrupt if no node has them.
 func (r *Repairer) Metadata(ctx context.Context) error {
-	log, t, j := r.storage.Load().WAL, r.metadataTarget(), &job{}
+	log := r.storage.Load().WAL
+	t := r.metadataTarget()
+	j := &job{}
 	for _, run := range log.Damaged() {
 		if ids.GroupID(run.Stream) == ids.MetadataGroup {
 			j.left = append(j.left, flaw{span: span{ids.LogIndex(run.First), ids.LogIndex(run.Last) + 1}})

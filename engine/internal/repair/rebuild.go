@@ -219,7 +219,10 @@ func (r *Repairer) finishFiles(ctx context.Context, j *job, t *target) (*answers
 	if err != nil {
 		return nil, errors.Join(err, files.Close())
 	}
-	j.rebuild, j.unreadable, j.roomNeeded, j.ownStart = nil, time.Time{}, 0, store.Boundary{}
+	j.rebuild = nil
+	j.unreadable = time.Time{}
+	j.roomNeeded = 0
+	j.ownStart = store.Boundary{}
 	j.through = 0
 	r.rebuilds.Add(1)
 	r.noteRepair(t, j.rebuildCause)

@@ -243,9 +243,14 @@ func (r *Repairer) find(g ids.GroupID, j *job) (t *target, assigned bool) {
 	view := r.Meta.Configs()
 	t = &target{group: g, open: r.openReplica(g)}
 	if t.open != nil {
-		t.name, t.topic, t.number = t.open.Name, t.open.Topic, t.open.Number
+		t.name = t.open.Name
+		t.topic = t.open.Topic
+		t.number = t.open.Number
 	} else if t.closed = r.Replicas.Damaged(g); t.closed != nil {
-		t.name, t.topic, t.number, t.stopped = t.closed.Name, t.closed.Topic, t.closed.Number, true
+		t.name = t.closed.Name
+		t.topic = t.closed.Topic
+		t.number = t.closed.Number
+		t.stopped = true
 	} else {
 		return nil, r.Replicas.Get(g) != nil
 	}
@@ -305,7 +310,9 @@ func (r *Repairer) begin(q *queued, t *target) time.Duration {
 		q.needsRebuild(t.closed.Cause)
 	}
 	q.closed, q.checkIndex = t.closed, q.checkIndex || q.unlocated
-	q.reported, q.unlocated, q.filesCause = nil, false, nil
+	q.reported = nil
+	q.unlocated = false
+	q.filesCause = nil
 	q.due, q.onlyLost = time.Now(), false
 	return 0
 }

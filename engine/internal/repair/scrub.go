@@ -83,7 +83,8 @@ func (r *Repairer) scrub(ctx context.Context) {
 		}
 		var failed error
 		for _, t := range targets {
-			if t.scrub = pass; t.group > at.Group {
+			t.scrub = pass
+			if t.group > at.Group {
 				at.Group, at.Index = t.group, 0
 			}
 			if t.group == at.Group && !mutant.NoScrub.On() {
@@ -220,7 +221,8 @@ func (r *Repairer) inspect(ctx context.Context, t *target, from ids.LogIndex, ea
 			return found, err
 		}
 		for _, f := range p.flaws {
-			if r.suspect(t.group, f.span); !t.expired(f) {
+			r.suspect(t.group, f.span)
+			if !t.expired(f) {
 				found = append(found, f)
 			}
 		}

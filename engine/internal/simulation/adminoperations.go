@@ -78,9 +78,13 @@ func (r *run) churnNode(ctx context.Context, n *node) {
 		if ctx.Err() != nil {
 			return
 		}
-		change, done, count := "add-node", "is in use", &r.facts.counts.Added
+		change := "add-node"
+		done := "is in use"
+		count := &r.facts.counts.Added
 		if !n.isOut() {
-			change, done, count = "remove-node", "unknown broker", &r.facts.counts.Removed
+			change = "remove-node"
+			done = "unknown broker"
+			count = &r.facts.counts.Removed
 			if rng.IntN(4) > 0 { // otherwise test that removing a node with replicas is refused
 				if err := r.empty(ctx, n.id); err != nil {
 					r.t.note("empty node %d: %v", n.id, err)

@@ -50,7 +50,8 @@ func (w work) since(earlier work) work {
 func (s sites) minus(earlier sites) sites {
 	rest := maps.Clone(s)
 	for name, n := range earlier {
-		if rest[name] -= n; rest[name] == 0 {
+		rest[name] -= n
+		if rest[name] == 0 {
 			delete(rest, name)
 		}
 	}
@@ -194,7 +195,9 @@ func (r *ageRun) measureRestarts(ctx context.Context, s *sample) error {
 	scaled := c.configure
 	c.configure = func(cfg *engine.Config) {
 		scaled(cfg)
-		cfg.WAL.SortAfter, cfg.Limits.RetentionEvery, cfg.Scrub.Off = time.Hour, time.Hour, true
+		cfg.WAL.SortAfter = time.Hour
+		cfg.Limits.RetentionEvery = time.Hour
+		cfg.Scrub.Off = true
 		// Steady and Growing always have dead space. Its trims would run in only some starts, and triple their cost.
 		if r.cfg.Kind == aging.Steady || r.cfg.Kind == aging.Growing {
 			cfg.WAL.MoveEvery = time.Hour
@@ -216,7 +219,8 @@ func (r *ageRun) measureRestarts(ctx context.Context, s *sample) error {
 			*cost = restart{now.minus(allocated), heap.minus(s.heap), objects.minus(s.objects),
 				c.meters.sum().read - read}
 		}
-		if c.close(); err != nil {
+		c.close()
+		if err != nil {
 			break
 		}
 	}

@@ -159,7 +159,8 @@ func (n *node) start() {
 	}
 	n.c.tasks.Go(func() {
 		l.run, l.err = engine.Open(cfg)
-		if close(l.ready); l.err != nil {
+		close(l.ready)
+		if l.err != nil {
 			n.c.trace.note("start node %d: %v", n.id, l.err)
 		} else {
 			n.checkRollbackNoticed(cfg.FS)

@@ -187,7 +187,9 @@ func (r *run) takeView(ctx context.Context, cl *kgo.Client, v view, fetchBytes i
 func (r *run) readReplica(ctx context.Context, cl *kgo.Client, v *view, fetchBytes int32) error {
 	for v.end = v.from; ; {
 		req, asked := kmsg.NewPtrFetchRequest(), kmsg.NewFetchRequestTopicPartition()
-		asked.Partition, asked.FetchOffset, asked.PartitionMaxBytes = v.partition, v.end, fetchBytes
+		asked.Partition = v.partition
+		asked.FetchOffset = v.end
+		asked.PartitionMaxBytes = fetchBytes
 		req.IsolationLevel = 1
 		req.Topics = []kmsg.FetchRequestTopic{{Topic: v.topic, Partitions: []kmsg.FetchRequestTopicPartition{asked}}}
 		resp, err := req.RequestWith(ctx, cl.Broker(v.node))

@@ -39,7 +39,8 @@ func (r *run) injectDamage(ctx context.Context) {
 	v.unlucky = r.c.founders[v.rng.IntN(len(r.c.founders))]
 	meanPause := time.Duration(100+v.rng.IntN(1500)) * time.Millisecond
 	for {
-		if sleep.For(ctx, time.Duration(v.rng.Int64N(int64(2*meanPause)))); ctx.Err() != nil {
+		sleep.For(ctx, time.Duration(v.rng.Int64N(int64(2*meanPause))))
+		if ctx.Err() != nil {
 			return
 		}
 		if v.rng.IntN(3) == 0 {

@@ -109,7 +109,8 @@ const diskBytes = 1 << 40
 // fillDisks repeatedly fills the disk of a random node for some seconds, until ctx is done.
 func (r *run) fillDisks(ctx context.Context) {
 	for rng := r.newRand(14); ; {
-		if sleep.For(ctx, between(rng, 0, r.cfg.Length)); ctx.Err() != nil {
+		sleep.For(ctx, between(rng, 0, r.cfg.Length))
+		if ctx.Err() != nil {
 			return
 		}
 		n := r.c.founders[rng.IntN(len(r.c.founders))]

@@ -156,7 +156,9 @@ func (h *history) checkViews() {
 // checkView checks that a view has every committed record that neither compaction nor retention may remove, and that
 // the view has no key without the key's last record.
 func (h *history) checkView(v *view) {
-	present, keys, last := map[*write]bool{}, map[string]*write{}, map[string]*write{}
+	present := map[*write]bool{}
+	keys := map[string]*write{}
+	last := map[string]*write{}
 	for _, w := range v.records {
 		present[w], keys[string(w.key)] = true, w
 	}

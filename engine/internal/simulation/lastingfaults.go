@@ -56,7 +56,9 @@ func lastingOf(seed uint64, rng *rand.Rand) lasting {
 	}
 	f.Nodes += 2 * (rng.IntN(4) / 3)
 	order := rng.Perm(f.Nodes)
-	a, b, c := order[0]+1, order[1]+1, order[2]+1
+	a := order[0] + 1
+	b := order[1] + 1
+	c := order[2] + 1
 	kinds := []func(){
 		func() { f.SlowDisk = []int{a} },
 		func() { f.SlowLink = []int{a} },

@@ -96,7 +96,9 @@ func (r *run) checkProgress(faults lasting) (err error) {
 	r.c.configs = map[string]string{"offsets.topic.num.partitions": fmt.Sprint(offsetsParts)}
 	r.c.configure = func(cfg *engine.Config) {
 		node := hostOf(cfg.RaftAddr)
-		cfg.Rack, cfg.Listener, cfg.Scrub = rackOf(node), p, engine.ScrubConfig{}
+		cfg.Rack = rackOf(node)
+		cfg.Listener = p
+		cfg.Scrub = engine.ScrubConfig{}
 		if faults.Full == 0 { // with large segments, no background work affects the latencies
 			cfg.WAL = engine.WALConfig{SegmentBytes: 8 << 20, BudgetBytes: 32 << 20, SpareSegments: 1}
 		}

@@ -147,7 +147,8 @@ func (t *trace) check(p property, err error) error {
 
 // expect counts one check of a property, and records a violation unless ok is true.
 func (t *trace) expect(p property, ok bool, format string, args ...any) {
-	if t.count(p); !ok {
+	t.count(p)
+	if !ok {
 		t.fail(propertyError{fmt.Errorf(format, args...), p})
 	}
 }

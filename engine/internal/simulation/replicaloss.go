@@ -58,7 +58,8 @@ func (r *run) underLoad(mishap func() error) error {
 	err := mishap()
 	sleep.For(ctx, time.Second)
 	stop()
-	if clients.Wait(); err != nil {
+	clients.Wait()
+	if err != nil {
 		return err
 	}
 	return r.settle(r.timeout())
@@ -139,7 +140,8 @@ func (r *run) shrinkDamaged(rng *rand.Rand) error {
 	var n *node
 	var p position
 	for value := ""; n == nil; {
-		if sleep.For(ctx, 100*time.Millisecond); ctx.Err() != nil {
+		sleep.For(ctx, 100*time.Millisecond)
+		if ctx.Err() != nil {
 			return errors.New("found no batch to damage")
 		}
 		if p, value, _ = r.facts.anyAcked(rng); p.topic == "a" { // the other topic needs replicas on two sites

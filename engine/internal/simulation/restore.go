@@ -168,7 +168,9 @@ func (r *run) restore(faultsFor time.Duration) error {
 		return err
 	}
 	r.t.note("restore into %d nodes", size)
-	c.clocks, c.configs, c.limits = r.c.clocks, r.c.configs, r.c.limits
+	c.clocks = r.c.clocks
+	c.configs = r.c.configs
+	c.limits = r.c.limits
 	r.c = c
 	defer c.close()
 	if err := c.serve(r.timeout(), c.founders); err != nil {

@@ -92,7 +92,8 @@ func simulate(cfg Config, play func(*run) error, required ...property) *Result {
 	}
 	r := &run{cfg: cfg, t: t, facts: newFacts(t)}
 	r.store = &store{t: t, rng: r.newRand(6), objects: map[string][]byte{}}
-	if t.fail(play(r)); len(t.violations) == 0 {
+	t.fail(play(r))
+	if len(t.violations) == 0 {
 		t.requireChecked(required...)
 	}
 	t.mu.Lock()

@@ -91,7 +91,8 @@ func NewWriter(nc net.Conn) *Writer {
 
 // WriteBuffers writes all buffers. It may change the list, but not the bytes.
 func (w *Writer) WriteBuffers(bufs [][]byte) (err error) {
-	if w.left, w.errno = bufs, 0; w.raw == nil {
+	w.left, w.errno = bufs, 0
+	if w.raw == nil {
 		_, err = w.left.WriteTo(w.nc)
 	} else if err = w.raw.Write(w.attempt); err == nil && w.errno != 0 {
 		err = &net.OpError{Op: "writev", Net: "tcp", Err: w.errno}

@@ -28,7 +28,9 @@ func (s *Shard) Join(ctx context.Context, j Join) (startMS int64, code Code) {
 		case !j.Add && (e.Phase != Ongoing || !covers(e.Topics, j.Topics)):
 			return InvalidState
 		}
-		next, grown, priority := e.State, false, coordinator.Extend
+		next := e.State
+		grown := false
+		priority := coordinator.Extend
 		if next.Phase != Ongoing {
 			next = State{Producer: e.Producer, TimeoutMS: e.TimeoutMS, Phase: Ongoing, UpdateMS: e.UpdateMS,
 				StartMS: max(s.cfg.NowMS(), e.UpdateMS), Vetoed: e.Vetoed}

@@ -91,7 +91,9 @@ type decision struct {
 // decide records the outcome of a transaction, and starts to write its markers. The caller holds s.mu.
 func (s *Shard) decide(id string, e *entry, d decision) Code {
 	next := e.State
-	next.Phase, next.Previous, next.Forced = PrepareAbort, d.previous, d.forced
+	next.Phase = PrepareAbort
+	next.Previous = d.previous
+	next.Forced = d.forced
 	if d.commit {
 		next.Phase = PrepareCommit
 	}

@@ -147,7 +147,8 @@ func (s *Shard) change(ctx context.Context, id string, confirm bool, step func(*
 		case Concurrent:
 			limited, cancel := context.WithTimeout(ctx, endingWait)
 			code = s.await(limited, after.ended)
-			if cancel(); code == NotAvailable {
+			cancel()
+			if code == NotAvailable {
 				return Concurrent
 			}
 			continue
@@ -216,7 +217,8 @@ func (s *Shard) save(id string, next State) {
 		panic("BUG: encode the state of a transaction: " + err.Error())
 	}
 	e.State, e.saved = next, s.append(id, value)
-	if delete(s.open, id); e.Open() || mutant.KeepEnded.On() {
+	delete(s.open, id)
+	if e.Open() || mutant.KeepEnded.On() {
 		s.open[id] = e
 	}
 }

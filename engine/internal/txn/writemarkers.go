@@ -38,7 +38,9 @@ func (s *Shard) writeMarkers(marker partition.Marker, topics []Partitions) bool 
 // startEnding starts the goroutine that writes the markers of a decision. The caller holds s.mu.
 func (s *Shard) startEnding(id string, e *entry) {
 	e.ended, e.deadline = make(chan struct{}), time.Now()
-	saved, marker, topics := e.saved, *e.Marker, e.Topics
+	saved := e.saved
+	marker := *e.Marker
+	topics := e.Topics
 	s.work.Go(func() {
 		if !mutant.EarlyMarkers.On() && s.await(s.ctx, saved) != OK {
 			return
@@ -49,7 +51,8 @@ func (s *Shard) startEnding(id string, e *entry) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		next := e.State
-		if next.Phase, next.Topics = CompleteAbort, nil; marker.Commit {
+		next.Phase, next.Topics = CompleteAbort, nil
+		if marker.Commit {
 			next.Phase = CompleteCommit
 		}
 		if !s.Stopped() {

@@ -275,7 +275,9 @@ func (l *link) lost() {
 func (l *link) failed(err error) {
 	l.logFailure(err)
 	l.mu.Lock()
-	l.down, l.open, l.err = true, false, err
+	l.down = true
+	l.open = false
+	l.err = err
 	l.mu.Unlock()
 	batch := l.take()
 	l.drop(batch)

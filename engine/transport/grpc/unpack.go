@@ -77,8 +77,14 @@ func (u *unpacker) envelope(e *transport.Envelope, r *reader, src *source) error
 			numbers[i] = r.uvarint()
 		}
 	}
-	m.To, m.From, m.Term, m.LogTerm = numbers[0], numbers[1], numbers[2], numbers[3]
-	m.Index, m.Commit, m.Vote, m.RejectHint = numbers[4], numbers[5], numbers[6], numbers[7]
+	m.To = numbers[0]
+	m.From = numbers[1]
+	m.Term = numbers[2]
+	m.LogTerm = numbers[3]
+	m.Index = numbers[4]
+	m.Commit = numbers[5]
+	m.Vote = numbers[6]
+	m.RejectHint = numbers[7]
 	m.Reject = flags&isReject != 0
 	if m.Type > messageTypeMax || flags&^flagsMask != 0 {
 		r.bad = true

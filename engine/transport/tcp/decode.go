@@ -45,7 +45,8 @@ func (d *decoder) decode(f []byte) error {
 	}
 	for range messages {
 		d.batch = append(d.batch, transport.Envelope{})
-		if free = d.message(&r, &d.batch[len(d.batch)-1], free); r.bad {
+		free = d.message(&r, &d.batch[len(d.batch)-1], free)
+		if r.bad {
 			return fmt.Errorf("%w: message %d of %d cannot be decoded", ErrMalformed, len(d.batch), messages)
 		}
 	}
@@ -133,7 +134,9 @@ func (d *decoder) entries(r *fields, m *raftpb.Message) {
 			term, index = r.uvarint(), r.uvarint()
 		}
 		x := &m.Entries[i]
-		x.Type, x.Term, x.Index = raftpb.EntryType(w&entryTypeMask), term, index
+		x.Type = raftpb.EntryType(w & entryTypeMask)
+		x.Term = term
+		x.Index = index
 		d.lengths = append(d.lengths, w>>entryLengthShift)
 	}
 }

@@ -64,7 +64,10 @@ func (e *encoder) reset() {
 	if cap(e.head) > headKeepMax {
 		e.head = nil
 	}
-	e.head, e.cuts, e.frames, e.pieces = e.head[:0], e.cuts[:0], e.frames[:0], e.pieces[:0]
+	e.head = e.head[:0]
+	e.cuts = e.cuts[:0]
+	e.frames = e.frames[:0]
+	e.pieces = e.pieces[:0]
 	e.cutBytes, e.refused = 0, e.refused[:0]
 }
 
@@ -112,7 +115,9 @@ func (e *encoder) frame(items []item, i int) int {
 
 func (e *encoder) rollback(f frame) {
 	clear(e.cuts[f.cuts:])
-	e.head, e.cuts, e.cutBytes = e.head[:f.head], e.cuts[:f.cuts], f.cutBytes
+	e.head = e.head[:f.head]
+	e.cuts = e.cuts[:f.cuts]
+	e.cutBytes = f.cutBytes
 }
 
 // payload returns the size of a message's context, snapshot data and entry data.

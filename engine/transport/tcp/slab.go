@@ -136,7 +136,10 @@ func (s *slab) relocate(want int) {
 	}
 	n := copy(to, s.buf[s.r:s.w])
 	s.copied += uint64(n)
-	s.buf, s.r, s.w, s.kept = to, 0, n, false
+	s.buf = to
+	s.r = 0
+	s.w = n
+	s.kept = false
 }
 
 // filled records that n bytes were read into the buffer that the space method returned.

@@ -95,7 +95,9 @@ func (n *Node) Topic(name string, partitions ...[]ids.NodeID) *metadata.Topic {
 func (n *Node) HostPartition(t *metadata.Topic, p ids.Partition) *hosting.Replica {
 	n.t.Helper()
 	s := hostingtest.Spec(int(p))
-	s.Name, s.Topic, s.Placement = t.Name, t.ID, &t.Partitions[p]
+	s.Name = t.Name
+	s.Topic = t.ID
+	s.Placement = &t.Partitions[p]
 	return n.Host(s)
 }
 
