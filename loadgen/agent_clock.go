@@ -41,7 +41,9 @@ func (c *agentClock) observe(sent int64, p pong, received int64, wall time.Time)
 	if low > 0 || high < 0 {
 		correction = -(low + high) / 2
 	}
-	c.low, c.high, c.at = low+correction, high+correction, received
+	c.low = low + correction
+	c.high = high + correction
+	c.at = received
 	return correction
 }
 

@@ -95,7 +95,9 @@ func (c *crew) brief(ctx context.Context, s *session) (err error) {
 	}
 	plan := planStep{Config: *s.cfg, Seeds: s.seeds, Partitions: s.layout.Counts(), Watched: s.cfg.watches}
 	plan.Config.Faults, plan.Config.Undo = make([]Fault, len(s.cfg.Faults)), nil // only this process knows the commands
-	plan.Config.Agents, plan.Config.TLS, plan.Config.SASL = nil, TLSConfig{}, SASLConfig{}
+	plan.Config.Agents = nil
+	plan.Config.TLS = TLSConfig{}
+	plan.Config.SASL = SASLConfig{}
 	if plan.Login, err = login.Pack(s.cfg.TLS, s.cfg.SASL); err != nil {
 		return usage("%w", err)
 	}

@@ -49,13 +49,19 @@ func (b *backlog) next(now, lag int64, sum *counts) steerStep {
 	switch b.phase {
 	case backlogWaiting:
 		if now+tickSlack >= b.from {
-			b.phase, b.from, b.improved = backlogBuilding, now, now
+			b.phase = backlogBuilding
+			b.from = now
+			b.improved = now
 		}
 	case backlogBuilding:
 		r.Records, r.Build = lag, time.Duration(now-b.from)
 		b.events.note(timeline.Backlog, b.from, now, timeline.NoBroker, "building", 0)
 		if float64(lag)*float64(sum.Bytes) >= float64(b.cfg.Backlog)*float64(max(sum.Acked, 1)) {
-			b.phase, b.from, b.best, b.improved, b.resumedAt = backlogDraining, now, lag, now, sum.Consumed
+			b.phase = backlogDraining
+			b.from = now
+			b.best = lag
+			b.improved = now
+			b.resumedAt = sum.Consumed
 		}
 	case backlogDraining:
 		r.Drain = time.Duration(now - b.from)
@@ -64,7 +70,9 @@ func (b *backlog) next(now, lag int64, sum *counts) steerStep {
 		// Consumers that keep up still trail the producers by the records in flight.
 		inFlight := min(max(caughtUpMax, perTick/10), r.Records/10)
 		if lag <= max(int64((1-b.cfg.BacklogDrain)*float64(r.Records)), inFlight) {
-			b.phase, b.end, r.Drained = backlogOver, now+int64(b.cfg.Duration), true
+			b.phase = backlogOver
+			b.end = now + int64(b.cfg.Duration)
+			r.Drained = true
 		}
 	}
 	if (b.phase == backlogBuilding || b.phase == backlogDraining) && now-b.improved > 2*int64(b.cfg.DrainTimeout) {

@@ -40,7 +40,9 @@ func Read(ctx context.Context, cfg Config) (*Result, error) {
 	if err := s.partitionBounds(ctx); err != nil {
 		return nil, err
 	}
-	n, cpu, begun := &verify.Counter{Layout: s.layout}, cpuSeconds(), time.Now()
+	n := &verify.Counter{Layout: s.layout}
+	cpu := cpuSeconds()
+	begun := time.Now()
 	if err := s.readAll(ctx, n); err != nil && ctx.Err() == nil {
 		return nil, err
 	}
@@ -95,7 +97,9 @@ func (s *session) readAll(ctx context.Context, n *verify.Counter) error {
 }
 
 func (s *session) reportRead(going context.Context, n *verify.Counter) {
-	total, begun, before := span(s.first, s.final), time.Now(), int64(0)
+	total := span(s.first, s.final)
+	begun := time.Now()
+	before := int64(0)
 	for sleep.For(going, collectEvery) {
 		now := n.Total()
 		s.cfg.Progress(Progress{Phase: modeRead, Elapsed: time.Since(begun), Sent: total, Acked: now,
@@ -107,10 +111,14 @@ func (s *session) reportRead(going context.Context, n *verify.Counter) {
 // readResult builds the result of a Read.
 func (s *session) readResult(n *verify.Counter, begun time.Time, cpu float64) *Result {
 	found, bytes := n.Finish()
-	records, v, cfg := n.Total(), (*Verification)(found), s.cfg
+	records := n.Total()
+	v := (*Verification)(found)
+	cfg := s.cfg
 	window := time.Since(begun)
 	r := &Result{begun: begun}
-	r.Schema, r.Consumed, r.Corrupted = JSONSchema, &records, &v.Corrupted
+	r.Schema = JSONSchema
+	r.Consumed = &records
+	r.Corrupted = &v.Corrupted
 	r.Saturated, r.ClientCPUS = BottleneckNone, cpu
 	if window > 0 {
 		r.MsgsPerS, r.BytesPerS = float64(records)/window.Seconds(), float64(bytes)/window.Seconds()

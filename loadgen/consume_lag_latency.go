@@ -26,7 +26,8 @@ func (s *session) awaitConsumers(ctx context.Context) []int64 {
 	if err == nil && s.cfg.Groups > 0 {
 		err = s.catchUp(ctx, ends, true)
 	}
-	if s.unfinished = err; err != nil {
+	s.unfinished = err
+	if err != nil {
 		s.errs.Note(fmt.Errorf("live consumers: %w", err))
 		return nil
 	}
@@ -160,7 +161,8 @@ func (m consumerMeter) arrived(intended []int64, now int64) {
 }
 
 func (l *load) recordE2E(e *epoch, now, took int64) {
-	if e.record(seriesE2E, took); len(l.cfg.Faults) > 0 {
+	e.record(seriesE2E, took)
+	if len(l.cfg.Faults) > 0 {
 		e.signs.Reads.Note(now, time.Duration(took))
 	}
 }

@@ -21,8 +21,16 @@ func (c *Config) setConsumeOnlyDefaults() {
 	if !c.ConsumeOnly {
 		return
 	}
-	c.Producers, c.ClosedLoop, c.Rate, c.Profile, c.ProbeDuration = 0, 0, 0, Profile{}, -1
-	c.Transactions, c.CommitEvery, c.AbortShare, c.Tombstones, c.Workload = false, 0, 0, 0, Workload{}
+	c.Producers = 0
+	c.ClosedLoop = 0
+	c.Rate = 0
+	c.Profile = Profile{}
+	c.ProbeDuration = -1
+	c.Transactions = false
+	c.CommitEvery = 0
+	c.AbortShare = 0
+	c.Tombstones = 0
+	c.Workload = Workload{}
 	c.Compression = "none"
 }
 
@@ -57,7 +65,8 @@ func (l *load) measureForeign(e *epoch, records []*kgo.Record, seen consume.Offs
 			e.Redelivered++
 		default:
 			e.Consumed++
-			if e.Bytes += int64(len(r.Key) + len(r.Value)); timed {
+			e.Bytes += int64(len(r.Key) + len(r.Value))
+			if timed {
 				e.Timed++
 			}
 			if !timed || l.cfg.FromStart {
@@ -85,7 +94,8 @@ func (s *session) followOffsets() {
 		if !s.cfg.FromStart {
 			listing, cancel := context.WithTimeout(s.sending, s.adminTimeout())
 			ends, err = s.loaded.Ends(listing)
-			if cancel(); err != nil {
+			cancel()
+			if err != nil {
 				continue
 			}
 			s.listed.Store(s.clk.now())
@@ -97,7 +107,8 @@ func (s *session) followOffsets() {
 		if s.cfg.FromStart && left > 0 && time.Since(moved) > s.cfg.DrainTimeout {
 			err = cmp.Or(err, fmt.Errorf("%w: the consumers stopped %d offsets short of the end", ErrIncomplete, left))
 		}
-		if s.unfinished = err; err != nil || s.cfg.FromStart && left == 0 {
+		s.unfinished = err
+		if err != nil || s.cfg.FromStart && left == 0 {
 			s.stop()
 		}
 	}

@@ -81,7 +81,9 @@ func (s *slot) addCopy(header []byte) {
 func (l *load) startPipe(ctx context.Context, input consume.TopicIdentity) (note string, _ error) {
 	cfg, out := *l.cfg, &l.cfg.Pipeline
 	if len(out.Brokers) > 0 {
-		cfg.Brokers, cfg.TLS, cfg.SASL = out.Brokers, out.TLS, out.SASL
+		cfg.Brokers = out.Brokers
+		cfg.TLS = out.TLS
+		cfg.SASL = out.SASL
 	}
 	// The output has its own witness, because its brokers' ids say nothing about the loaded cluster.
 	t := target{cfg: &cfg, witness: client.NewWitness()}

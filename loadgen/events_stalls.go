@@ -99,7 +99,8 @@ func (e *events) add(entries []timeline.Entry, dropped int64) {
 		if entry.OfLeader {
 			entry.Broker, entry.OfLeader = e.leaders[entry.Broker].at(int64(entry.Known)), false
 		}
-		if e.log.Add(entry); entry.Kind == timeline.Error {
+		e.log.Add(entry)
+		if entry.Kind == timeline.Error {
 			e.errors[entry.Broker] += entry.Count
 		}
 	}
@@ -169,7 +170,8 @@ func (e *events) noteLeaders(states []client.State, now int64) {
 			if leader < 0 || state.Epochs[p] < l.epoch {
 				continue
 			}
-			if l.epoch = state.Epochs[p]; leader != l.leader {
+			l.epoch = state.Epochs[p]
+			if leader != l.leader {
 				e.note(timeline.Leader, now, now, l.leader, fmt.Sprintf("to broker %d", leader), 1)
 				l.changes = append(l.changes[max(0, len(l.changes)+1-changesMax):], leaderChange{l.leader, now})
 				l.leader = leader
@@ -185,7 +187,8 @@ func (e *events) result(start int64) (list []Event, dropped int64) {
 	for _, entry := range entries {
 		event := entry.Event
 		event.From, event.To = max(0, event.From-time.Duration(start)), event.To-time.Duration(start)
-		if event.Count = max(event.Count, 1); event.To >= 0 {
+		event.Count = max(event.Count, 1)
+		if event.To >= 0 {
 			list = append(list, event)
 		}
 	}

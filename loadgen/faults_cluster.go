@@ -60,7 +60,8 @@ func (s faultedLoad) Roles(ctx context.Context) fault.Roles {
 	id, unknown := s.topics.Controller(ctx)
 	controller := fault.Role{Name: "DYNO_CONTROLLER", Value: strconv.Itoa(int(id)), Unknown: unknown}
 	id, found := s.events.replicas.BusiestLeader()
-	if unknown = nil; !found {
+	unknown = nil
+	if !found {
 		unknown = errors.New("no partition has a leader")
 	}
 	return fault.Roles{controller, {Name: "DYNO_LEADER", Value: strconv.Itoa(int(id)), Unknown: unknown},

@@ -34,9 +34,15 @@ func probeCapacity(ctx context.Context, cfg *Config, layout *client.Layout, part
 	}
 	defer func() { err = errors.Join(err, sink.Close()) }()
 	c := *cfg
-	c.Brokers, c.Rate, c.Records = []string{sink.Addr()}, 0, 0
+	c.Brokers = []string{sink.Addr()}
+	c.Rate = 0
+	c.Records = 0
 	c.TLS, c.SASL = TLSConfig{}, SASLConfig{}
-	c.Acked, c.Verify, c.Transactions, c.Faults, c.Profile.Curve = nil, false, false, nil, nil
+	c.Acked = nil
+	c.Verify = false
+	c.Transactions = false
+	c.Faults = nil
+	c.Profile.Curve = nil
 	// Use the buffer size of a saturating run, because a larger buffer only takes longer to empty at the end.
 	c.BufferedBytesMax = min(c.BufferedBytesMax, max(saturatingBytesMax, c.sizes.most))
 	l := &load{target: target{cfg: &c, layout: layout, witness: client.NewWitness()}, clk: newClock(), part: part}

@@ -273,7 +273,10 @@ func newTally() *tally {
 // merge adds samples to the totals, and returns them as one interval without its times.
 func (t *tally) merge(samples ...*sample) (iv interval, err error) {
 	t.scratch.clear()
-	t.waiting, t.oldest, t.blocked, t.signs = ages{}, 0, false, fault.Signs{}
+	t.waiting = ages{}
+	t.oldest = 0
+	t.blocked = false
+	t.signs = fault.Signs{}
 	var count counts
 	var pause time.Duration
 	for _, one := range samples {

@@ -96,7 +96,9 @@ func (s *session) sample(from, to int64) (*interval, error) {
 		return nil, err
 	}
 	after := s.crew.totals()
-	iv.StartNs, iv.EndNs, iv.Warmup = from, to, to <= s.warmEnd
+	iv.StartNs = from
+	iv.EndNs = to
+	iv.Warmup = to <= s.warmEnd
 	iv.Sent, iv.Backpressure = after.Sent-before.Sent, after.Full-before.Full
 	if s.cfg.Consumers > 0 {
 		iv.Lag = new(s.lag())
@@ -128,7 +130,10 @@ func (s *session) running(iv *interval) bool {
 
 // decide steers or stops the load after an interval.
 func (s *session) decide(iv *interval) error {
-	cfg, now, totals, sum := s.cfg, iv.EndNs, s.crew.totals(), &s.tally.sum
+	cfg := s.cfg
+	now := iv.EndNs
+	totals := s.crew.totals()
+	sum := &s.tally.sum
 	next := steerStep{End: s.steered.End, Silent: s.steered.Silent}
 	running := s.sending.Err() == nil && !s.draining.Load()
 	switch {

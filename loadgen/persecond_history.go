@@ -61,7 +61,8 @@ func (h *history) add(iv interval) error {
 	}
 	if len(h.overflow) == 0 && h.write(&iv) == nil {
 		h.written++
-		if iv.encoded = [seriesCount][]byte{}; !h.keep {
+		iv.encoded = [seriesCount][]byte{}
+		if !h.keep {
 			return nil
 		}
 	} else {
@@ -98,7 +99,9 @@ func (h *history) halve() error {
 	for range pairsAtOnce {
 		rest := h.intervals[2*len(h.halved):]
 		if len(rest) < 2 {
-			h.intervals, h.halved, h.doublings = append(h.halved, rest...), nil, h.doublings+1
+			h.intervals = append(h.halved, rest...)
+			h.halved = nil
+			h.doublings++
 			return nil
 		}
 		h.halved = append(h.halved, rest[0])
@@ -114,7 +117,9 @@ func (iv *interval) seconds() int { return 1 + iv.absorbed }
 // extend adds the following interval. The lag is the higher of the two.
 func (iv *interval) extend(next *interval) error {
 	iv.EndNs, iv.Warmup, iv.absorbed = next.EndNs, next.Warmup, iv.absorbed+next.seconds()
-	iv.Sent, iv.Acked, iv.Failed = iv.Sent+next.Sent, iv.Acked+next.Acked, iv.Failed+next.Failed
+	iv.Sent += next.Sent
+	iv.Acked += next.Acked
+	iv.Failed += next.Failed
 	iv.Unknown, iv.Consumed = iv.Unknown+next.Unknown, iv.Consumed+next.Consumed
 	iv.Backpressure, iv.Uncommitted = iv.Backpressure+next.Backpressure, iv.Uncommitted+next.Uncommitted
 	iv.Waiting, iv.Pause = higher(iv.Waiting, next.Waiting), max(iv.Pause, next.Pause)

@@ -36,7 +36,8 @@ func (a ages) above(limit time.Duration) (sum int64) {
 func (a ages) percentile(percentile float64) time.Duration {
 	left := float64(a.above(-1)) * percentile / 100
 	for _, ms := range slices.Sorted(maps.Keys(a)) {
-		if left -= float64(a[ms]); left <= 0 {
+		left -= float64(a[ms])
+		if left <= 0 {
 			return time.Duration(ms) * time.Millisecond
 		}
 	}

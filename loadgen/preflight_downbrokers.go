@@ -36,7 +36,8 @@ func (s *session) awaitFailover(ctx context.Context) error {
 	waiting, cancel := context.WithTimeout(ctx, s.cfg.ConnectTimeout+s.adminTimeout())
 	defer cancel()
 	for slices.ContainsFunc(t.List, canFailOver) && sleep.For(waiting, failoverPoll) {
-		if s.announce("failover"); t.Await(waiting, false) == nil {
+		s.announce("failover")
+		if t.Await(waiting, false) == nil {
 			s.layout, s.lead = t.Layout, t.Leaders
 		}
 	}

@@ -189,10 +189,12 @@ func (p *producer) emit(s *slot, intended, now int64) {
 		s.part = p.nextPartition(len(s.rec.Value))
 	}
 	s.rec.Topic, s.rec.Partition = l.layout.Locate(p.first + s.part)
-	if s.seq = p.ledger.Next(s.part); p.leaders != nil {
+	s.seq = p.ledger.Next(s.part)
+	if p.leaders != nil {
 		s.broker = p.leaderOf(s, now)
 	}
-	if s.intended, s.sent = intended, now; p.watched {
+	s.intended, s.sent = intended, now
+	if p.watched {
 		s.waiting.Store(intended)
 	}
 	h := proof.Header{Run: l.run, Producer: p.id, Partition: uint32(s.rec.Partition), Seq: s.seq, Intended: intended,

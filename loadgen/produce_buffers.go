@@ -113,7 +113,9 @@ func newSlots(n int, w *Workload, seed, producer uint64) []slot {
 	if n == 1 && !w.Size.fixed() { // every prefix of the value must be equally compressible
 		cell = min(max(w.Size.mean()/8, 16), bodyCell)
 	}
-	sizes, total, sampled := make([]int, n), 0, w.Samples.bufferBytes()
+	sizes := make([]int, n)
+	total := 0
+	sampled := w.Samples.bufferBytes()
 	for i := range sizes {
 		switch {
 		case sampled > 0:

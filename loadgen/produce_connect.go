@@ -81,7 +81,8 @@ func (p *producer) connect(ctx context.Context, lead []int32) error {
 		return err
 	}
 	p.cl = cl
-	if p.client.Store(cl); cfg.Transactions {
+	p.client.Store(cl)
+	if cfg.Transactions {
 		p.cl = newTransactor(p, cl)
 	}
 	if cfg.Acks == AcksAll {
@@ -148,6 +149,8 @@ func (d *connTracker) OnBrokerConnect(_ kgo.BrokerMetadata, _ time.Duration, con
 func (d *connTracker) take(last bool) (conns []net.Conn) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	conns, d.conns, d.done = d.conns, nil, last
+	conns = d.conns
+	d.conns = nil
+	d.done = last
 	return conns
 }

@@ -79,11 +79,13 @@ func newTransactor(p *producer, cl *kgo.Client) *transactor {
 		settle := p.slots[i].promise
 		p.slots[i].promise = func(r *kgo.Record, err error) {
 			defer t.pending.Done()
-			if settle(r, err); err != nil {
+			settle(r, err)
+			if err != nil {
 				t.failed = true
 				return
 			}
-			if t.acked++; p.last > p.load.win.warmEnd {
+			t.acked++
+			if p.last > p.load.win.warmEnd {
 				t.timed++
 			}
 		}
@@ -107,7 +109,8 @@ func (t *transactor) TryProduce(ctx context.Context, r *kgo.Record, promise func
 	}
 	index, _ := l.layout.Index(r.Topic, r.Partition)
 	part := index - t.p.first
-	if t.sent[part]++; t.sent[part] == 1 {
+	t.sent[part]++
+	if t.sent[part] == 1 {
 		t.touched = append(t.touched, part)
 	}
 	t.cl.TryProduce(ctx, r, promise)
@@ -195,7 +198,11 @@ func (t *transactor) settle(outcome transactionOutcome, asked int64) {
 	c.Transactions[outcome]++
 	p.rec.count(&c)
 	t.number++
-	t.touched, t.updates, t.failed, t.acked, t.timed = t.touched[:0], t.updates[:0], false, 0, 0
+	t.touched = t.touched[:0]
+	t.updates = t.updates[:0]
+	t.failed = false
+	t.acked = 0
+	t.timed = 0
 }
 
 // reconnect counts an error and replaces the client. It retries until the new client has a producer id, or until the

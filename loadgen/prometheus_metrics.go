@@ -38,7 +38,9 @@ func ServeMetrics(address string) (*Metrics, error) {
 	if err != nil {
 		return nil, usage("cannot serve the metrics: %w; choose another address with --metrics", err)
 	}
-	m, registry, mux := &Metrics{listener: listener}, prometheus.NewRegistry(), http.NewServeMux()
+	m := &Metrics{listener: listener}
+	registry := prometheus.NewRegistry()
+	mux := http.NewServeMux()
 	registry.MustRegister(latestMetrics{m}, collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{MaxRequestsInFlight: scrapesMax}))
 	m.server = httplimit.NewServer(mux)
@@ -55,7 +57,8 @@ func (m *Metrics) URL() string { return fmt.Sprintf("http://%s/metrics", m.liste
 // Close stops serving.
 func (m *Metrics) Close() error {
 	err := m.server.Close()
-	if m.serving.Wait(); errors.Is(err, net.ErrClosed) {
+	m.serving.Wait()
+	if errors.Is(err, net.ErrClosed) {
 		return nil
 	}
 	return err
@@ -98,7 +101,9 @@ var (
 
 // Observe publishes the state of the load after a second.
 func (m *Metrics) Observe(sec *Second) {
-	s, sum, totals := sec.s, &sec.s.tally.sum, sec.s.crew.totals()
+	s := sec.s
+	sum := &sec.s.tally.sum
+	totals := sec.s.crew.totals()
 	var list []prometheus.Metric
 	add := func(kind prometheus.ValueType, desc *prometheus.Desc, v int64, labels ...string) {
 		list = append(list, prometheus.MustNewConstMetric(desc, kind, float64(v), labels...))

@@ -67,7 +67,8 @@ func (s *session) fleet(r *Result) *Fleet {
 	if len(starts) > 0 {
 		f.StartSkew = time.Duration(slices.Max(starts) - slices.Min(starts))
 	}
-	if slices.Sort(clockErrors); len(clockErrors) > 1 {
+	slices.Sort(clockErrors)
+	if len(clockErrors) > 1 {
 		f.ClockError = time.Duration(clockErrors[len(clockErrors)-1] + clockErrors[len(clockErrors)-2])
 	}
 	return f
@@ -80,7 +81,9 @@ func (f *Fleet) write(w io.Writer, e2e bool) {
 	}
 	fmt.Fprintln(w, "\nagent\tproducers\tconsumers\trecords/s\tp99\tacked\tCPU\t")
 	for _, a := range f.Agents {
-		p99, cpu, note := "-", fmt.Sprintf("%.2f s", a.ClientCPUS), ""
+		p99 := "-"
+		cpu := fmt.Sprintf("%.2f s", a.ClientCPUS)
+		note := ""
 		if a.Response != nil {
 			p99 = ms(a.Response.P99)
 		}

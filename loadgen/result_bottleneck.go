@@ -183,7 +183,8 @@ func (e *evidence) behind() string {
 
 // setBottleneck determines the bottleneck and stores it in r, whose other fields must already be set.
 func (s *session) setBottleneck(r *Result) {
-	if r.Saturated = BottleneckNone; s.cfg.ConsumeOnly {
+	r.Saturated = BottleneckNone
+	if s.cfg.ConsumeOnly {
 		return
 	}
 	lag, errs := s.outcome.Lag, fmt.Sprint(r.Detail.Errors)

@@ -89,7 +89,9 @@ type partitionLoad struct {
 }
 
 func (p *partitionLoad) add(o partitionLoad) {
-	p.Records, p.Max, p.Sum = p.Records+o.Records, max(p.Max, o.Max), p.Sum+o.Sum
+	p.Records += o.Records
+	p.Max = max(p.Max, o.Max)
+	p.Sum += o.Sum
 }
 
 // knownLeader is a producer's cached view of a partition's leader.
@@ -122,7 +124,8 @@ func (p *producer) noteBroker(e *epoch, s *slot, now int64, acked bool) {
 	if e.latest == nil || e.latestID != s.broker {
 		e.latest, e.latestID = e.brokers.of(s.broker), s.broker
 	}
-	if _ = e.latest.Service.h.RecordValue(took); acked { // the value is within the histogram's range
+	_ = e.latest.Service.h.RecordValue(took)
+	if acked { // the value is within the histogram's range
 		e.latest.Acked++
 	}
 }
@@ -131,11 +134,14 @@ const slowestMax = 5
 
 // breakdown returns the brokers' and the partitions' shares of a result.
 func (s *session) breakdown(r *Result) *Breakdown {
-	b, loads, led := &Breakdown{}, s.tally.brokers, map[int32]int{}
+	b := &Breakdown{}
+	loads := s.tally.brokers
+	led := map[int32]int{}
 	router := s.cfg.Workload.router(s.layout)
 	for index, p := range s.outcome.Partitions {
 		topic, partition := s.layout.Locate(int32(index))
-		if led[s.lead[index]]++; p.Records == 0 && !router.Unused(index) {
+		led[s.lead[index]]++
+		if p.Records == 0 && !router.Unused(index) {
 			b.IdlePartitions++
 		} else if p.Records > 0 && s.cfg.Acks != AcksNone {
 			b.Slowest = append(b.Slowest, PartitionResult{topic, partition, s.lead[index], p.Records,

@@ -9,7 +9,9 @@ import (
 
 // result builds the result of the run.
 func (s *session) result(v *Verification) *Result {
-	cfg, sum, totals := s.cfg, &s.tally.sum, s.crew.totals()
+	cfg := s.cfg
+	sum := &s.tally.sum
+	totals := s.crew.totals()
 	lag, window := s.outcome.Lag, s.window()
 	r := &Result{acks: cfg.Acks, system: cfg.System, intervals: s.tally.intervals, begun: s.clk.wallAt(s.start)}
 	// The outcomes of a lost agent's last records are unknown.
@@ -30,7 +32,8 @@ func (s *session) result(v *Verification) *Result {
 	if cfg.ConsumeOnly {
 		records = sum.Consumed
 	}
-	if r.Detail.Unstored = s.unstored(); window > 0 && records > 0 {
+	r.Detail.Unstored = s.unstored()
+	if window > 0 && records > 0 {
 		r.MsgsPerS = float64(r.Detail.Confirmed) / window.Seconds()
 		r.BytesPerS = r.MsgsPerS * float64(sum.Bytes) / float64(records)
 	}
@@ -43,8 +46,12 @@ func (s *session) result(v *Verification) *Result {
 		}
 	}
 	if v != nil {
-		r.Consumed, r.Lost, r.Corrupted = &v.Read, &v.Lost, &v.Corrupted
-		r.Duplicated, r.Reordered, r.Unchecked = &v.Duplicated, &v.Reordered, &v.Unchecked
+		r.Consumed = &v.Read
+		r.Lost = &v.Lost
+		r.Corrupted = &v.Corrupted
+		r.Duplicated = &v.Duplicated
+		r.Reordered = &v.Reordered
+		r.Unchecked = &v.Unchecked
 	}
 	if cfg.Consumers > 0 { // report the live consumers' count instead of the verifier's
 		r.Detail.Live, r.Consumed = &sum.Consumed, &sum.Consumed

@@ -53,7 +53,8 @@ func (r *Result) WriteCSV(w io.Writer) error {
 			}
 			fmt.Fprintf(&b, ",%d,%d,%d,%d", q.P50, q.P99, q.P999, q.Max)
 		}
-		if b.WriteByte(','); l.Lag != nil {
+		b.WriteByte(',')
+		if l.Lag != nil {
 			fmt.Fprint(&b, *l.Lag)
 		}
 		b.WriteByte('\n')

@@ -81,7 +81,8 @@ func (b *Breakdown) blameFollowers(partitions []replicaSet) {
 				one.Outlier = fmt.Sprintf("it follows in every slow partition of the brokers %v; these partitions "+
 					"take %s, against %s for the other partitions", s.leaders, ms(int64(s.slow)), ms(int64(s.usual)))
 			case one.Outlier != "" && slices.Contains(s.leaders, one.ID):
-				if one.Outlier = ""; !certain {
+				one.Outlier = ""
+				if !certain {
 					b.Unclear = fmt.Sprintf("the partitions that broker %d leads are slow, but their follower, "+
 						"broker %d, may be the cause", one.ID, s.broker)
 				}

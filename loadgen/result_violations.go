@@ -50,7 +50,8 @@ func (r *Result) Incomplete() string {
 
 // rareOffences describes the kinds of violation that have no field in Report. It returns "" if there were none.
 func (v *Verification) rareOffences() (s string) {
-	if s = v.damage(); v.Missed > 0 {
+	s = v.damage()
+	if v.Missed > 0 {
 		s += fmt.Sprintf("; the consumers missed %d records that the log has", v.Missed)
 	}
 	if v.Refused > 0 {

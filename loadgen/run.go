@@ -60,7 +60,8 @@ func newSession(cfg Config) *session {
 	s := &session{target: target{cfg: &cfg, witness: client.NewWitness()}, clk: newClock(), run: rand.Uint64(), io: -1}
 	cfg.setDefaults()
 	s.faults = fault.NewRunner(cfg.Faults, cfg.Undo)
-	if s.notes = slices.Clone(cfg.Notes); cfg.Events {
+	s.notes = slices.Clone(cfg.Notes)
+	if cfg.Events {
 		s.witness.Events = timeline.NewLog(s.clk.now)
 	}
 	return s
@@ -133,7 +134,8 @@ func (s *session) setUp(ctx context.Context, steps ...func(context.Context) erro
 // rounds sends and verifies the load. There is one round, unless a load without an end follows a change of its topics.
 func (s *session) rounds(ctx context.Context) (r *Result, err error) {
 	for {
-		if err = s.drive(ctx); !s.renews(ctx) {
+		err = s.drive(ctx)
+		if !s.renews(ctx) {
 			s.finishFaults()
 		}
 		if err == nil {

@@ -141,7 +141,9 @@ func (l *load) close() {
 
 // openWindow sets the start and the end of the warm-up and the timed window.
 func (l *load) openWindow(w windowStep) {
-	l.win.start, l.win.warmEnd, l.win.records = w.Start, w.WarmEnd, l.cfg.Records
+	l.win.start = w.Start
+	l.win.warmEnd = w.WarmEnd
+	l.win.records = l.cfg.Records
 	l.win.resume = w.Resume
 	l.faultTimes.Store(&w.Faults)
 	l.timedFrom.Store(w.WarmEnd)

@@ -41,7 +41,8 @@ func (s *session) drive(ctx context.Context) error {
 		s.stop()
 	}
 	io := s.markIO()
-	if s.until = s.end.Load(); s.sending.Err() != nil {
+	s.until = s.end.Load()
+	if s.sending.Err() != nil {
 		s.until = min(s.until, s.clk.now())
 	}
 	s.sentUntil = cmp.Or(s.until, s.clk.now())
@@ -60,7 +61,8 @@ func (s *session) drive(ctx context.Context) error {
 		s.caughtUpIn = time.Since(drained)
 	}
 	quit()
-	if side.Wait(); reached != nil && s.cfg.Groups > 0 {
+	side.Wait()
+	if reached != nil && s.cfg.Groups > 0 {
 		drainErr = errors.Join(drainErr, s.joinCoverage(reached))
 	}
 	if blind > 0 {

@@ -78,7 +78,8 @@ func (s *session) settle() error {
 	}
 	s.ended = s.clk.wallAt(max(last, s.until))
 	err := ask(context.Background(), s.crew, countersStep{}, func(m *member, c counters) { m.final = c })
-	if s.marked(); err != nil {
+	s.marked()
+	if err != nil {
 		return err
 	}
 	if s.gone() || s.cfg.ConsumeOnly {
@@ -99,7 +100,9 @@ func (s *session) settle() error {
 			ErrNothingAcked, t.Sent)
 	}
 	if s.warm.at.IsZero() { // the run was stopped during the warm-up
-		s.warm.ends, s.warm.acked, s.warm.at = s.final, sum.Acked, s.ended
+		s.warm.ends = s.final
+		s.warm.acked = sum.Acked
+		s.warm.at = s.ended
 	}
 	return s.warm.err
 }

@@ -41,7 +41,9 @@ func (w *topicWatch) see(states []client.State) bool {
 		then := &w.topics[i]
 		switch usable = usable && now.Usable(); {
 		case now.Missing():
-			c.what, c.gone, missing = fmt.Sprintf("topic %s was deleted", then.Name), true, true
+			c.what = fmt.Sprintf("topic %s was deleted", then.Name)
+			c.gone = true
+			missing = true
 		case len(now.Leaders) == 0:
 		case now.ID != then.ID || now.ID == [16]byte{} && !w.missing.IsZero(): // Kafka has topic ids since 2.8
 			c.what, c.gone = cmp.Or(c.what, fmt.Sprintf("topic %s was deleted and created again", then.Name)), true
@@ -72,7 +74,8 @@ func (s *session) watchTopics() func([]client.State) {
 			s.events.note(timeline.Topic, s.clk.now(), s.clk.now(), timeline.NoBroker, what, 1)
 		}
 		noted = w.change.what
-		if s.change.Store(new(w.change)); over && s.cfg.UntilStopped {
+		s.change.Store(new(w.change))
+		if over && s.cfg.UntilStopped {
 			s.stop()
 		}
 	}
@@ -112,7 +115,10 @@ func (s *session) renew(ctx context.Context, found *Verification) error {
 	}
 	s.layout, s.lead, s.run = s.topics.Layout, s.topics.Leaders, rand.Uint64()
 	s.outcome = outcome{Lag: s.outcome.Lag, Last: s.outcome.Last}
-	s.facts, s.behind, s.unfinished, s.pipeBusy = nil, nil, nil, false
+	s.facts = nil
+	s.behind = nil
+	s.unfinished = nil
+	s.pipeBusy = false
 	s.change.Store(nil)
 	s.draining.Store(false)
 	if err := s.crew.tell(ctx, renewStep{s.layout.Counts()}); err != nil {
@@ -136,7 +142,11 @@ func (r renewStep) apply(_ context.Context, l *load) (any, error) {
 	l.earlier.Sent, l.earlier.Full = l.sentAndFull()
 	l.layout = client.NewLayout(l.layout.Names, r.Partitions)
 	l.topics.Layout, l.ledgers = l.layout, importedLedgers{}
-	l.producers, l.recorders, l.cons, l.groups, l.pipe = nil, nil, nil, nil, nil
+	l.producers = nil
+	l.recorders = nil
+	l.cons = nil
+	l.groups = nil
+	l.pipe = nil
 	l.stopped.Store(false)
 	return nil, nil
 }

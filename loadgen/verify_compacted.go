@@ -64,7 +64,9 @@ func (c *Config) checkCompacted(topic string, configs topicConfigs) error {
 func (s *slot) makeTombstone() (header []byte, crc uint32) {
 	header = s.value[:proof.HeaderBytes]
 	s.headers = append(s.headers[:0], kgo.RecordHeader{Key: ProofHeader, Value: header})
-	s.rec.Value, s.rec.Headers, s.covered = nil, s.headers, 0
+	s.rec.Value = nil
+	s.rec.Headers = s.headers
+	s.covered = 0
 	return header, 0
 }
 

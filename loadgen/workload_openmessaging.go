@@ -108,7 +108,9 @@ func (w *workloadReader) translate(cfg *Config) error {
 	if err := w.doc.Decode(&o); err != nil {
 		return err
 	}
-	w.keys, w.texts, w.from = nil, map[string][]string{}, map[string]string{}
+	w.keys = nil
+	w.texts = map[string][]string{}
+	w.from = map[string]string{}
 	rng := rand.NewChaCha8([32]byte{}) // every run gets the same samples
 	if err := cmp.Or(w.translatePace(&o, cfg), w.translateClients(&o, cfg), w.translateKeys(&o, cfg, rng)); err != nil {
 		return err
@@ -220,9 +222,13 @@ func (w *workloadReader) translateClients(o *openMessagingFile, cfg *Config) err
 		return w.doc.Errorf("existingProduceTopicList", "several lists of existing topics are not supported: to write "+
 			"to one topic and read another, give --topic and --read-topic")
 	case len(o.ProduceOnly) > 0:
-		list, o.Existing, o.Subscriptions = "existingProduceTopicList", o.ProduceOnly, 0
+		list = "existingProduceTopicList"
+		o.Existing = o.ProduceOnly
+		o.Subscriptions = 0
 	case len(o.ConsumeOnly) > 0:
-		list, o.Existing, o.Producers = "existingConsumeTopicList", o.ConsumeOnly, 0
+		list = "existingConsumeTopicList"
+		o.Existing = o.ConsumeOnly
+		o.Producers = 0
 		w.add("producers", "0")
 	}
 	if len(o.Existing) > 0 && !w.given("topic") {

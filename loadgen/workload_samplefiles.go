@@ -140,7 +140,8 @@ func readSampleDirectory(dir string) (samples [][]byte, err error) {
 		if err != nil {
 			return nil, err
 		}
-		if total += info.Size(); total > SampleBytesMax {
+		total += info.Size()
+		if total > SampleBytesMax {
 			return nil, fmt.Errorf("%s: %w", dir, errSamplesTooLarge)
 		}
 		paths = append(paths, path)

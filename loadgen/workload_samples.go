@@ -38,7 +38,9 @@ func (s *Samples) validate() error {
 	if s == nil {
 		return nil
 	}
-	values, keys, headers := measure(s.values(), sliceLen), measure(s.Keys, sliceLen), measure(s.Headers, headerBytes)
+	values := measure(s.values(), sliceLen)
+	keys := measure(s.Keys, sliceLen)
+	headers := measure(s.Headers, headerBytes)
 	switch total := values.total + keys.total + headers.total; {
 	case len(s.Values) > 0 && len(s.Bodies) > 0:
 		return usage("the samples have both values and bodies")

@@ -162,7 +162,8 @@ func (r *rareSizes) take() []byte {
 		return nil
 	}
 	size := r.size()
-	if r.due--; r.next+size > len(r.payload) {
+	r.due--
+	if r.next+size > len(r.payload) {
 		r.next = 0
 	}
 	r.next += size

@@ -28,7 +28,9 @@ func (a Answer) String() string { return [...]string{"good", "bad", "unclear", "
 // commit. The result lists, oldest first, the earliest commit found to be bad and any unjudged commits directly before
 // it. Search fails only if the judge callback returns an error.
 func Search(n int, judge func(n int) (Answer, error)) (candidates []int, err error) {
-	good, bad, skipped := -1, n-1, make([]bool, n)
+	good := -1
+	bad := n - 1
+	skipped := make([]bool, n)
 	for next := nearest(good, bad, skipped); next >= 0; next = nearest(good, bad, skipped) {
 		a, err := judge(next)
 		if err != nil {

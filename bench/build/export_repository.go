@@ -85,7 +85,8 @@ func (r *Repo) configureExport(ctx context.Context, file, common string) error {
 	// starts at the branch's remote, or at the checkout itself.
 	if _, err := r.git(ctx, "config", "--get", "remote.origin.url"); err != nil {
 		url, err := r.git(ctx, "ls-remote", "--get-url")
-		if url = strings.TrimSuffix(url, "\n"); err != nil {
+		url = strings.TrimSuffix(url, "\n")
+		if err != nil {
 			url = r.root
 		}
 		text = fmt.Appendf(text, "[remote \"origin\"]\n\turl = %s\n\tpushurl = /dev/null\n", quoteSetting(url))

@@ -112,13 +112,28 @@ func (s *LoadSpec) Config() (loadgen.Config, error) {
 		Transactions: s.CommitEvery > 0, CommitEvery: s.CommitEvery, Isolation: s.Isolation,
 	}
 	if h := s.Shape; h != nil {
-		c.Workload, c.Profile, c.Compression, c.Linger = h.Workload, h.Profile, h.Compression, h.Linger
-		c.BatchBytes, c.ClientID, c.Topics, c.TopicConfigs = h.BatchBytes, h.ClientID, h.Topics, h.TopicConfigs
-		c.Consumers, c.Groups, c.RebalanceEvery = h.Consumers, h.Groups, h.RebalanceEvery
-		c.Client, c.Inflight, c.AbortShare, c.Tombstones = h.Client, h.Inflight, h.AbortShare, h.Tombstones
+		c.Workload = h.Workload
+		c.Profile = h.Profile
+		c.Compression = h.Compression
+		c.Linger = h.Linger
+		c.BatchBytes = h.BatchBytes
+		c.ClientID = h.ClientID
+		c.Topics = h.Topics
+		c.TopicConfigs = h.TopicConfigs
+		c.Consumers = h.Consumers
+		c.Groups = h.Groups
+		c.RebalanceEvery = h.RebalanceEvery
+		c.Client = h.Client
+		c.Inflight = h.Inflight
+		c.AbortShare = h.AbortShare
+		c.Tombstones = h.Tombstones
 	}
 	if s.Readers > 0 {
-		c.Create, c.Consumers, c.Transactions, c.CommitEvery, c.AbortShare = false, s.Readers, false, 0, 0
+		c.Create = false
+		c.Consumers = s.Readers
+		c.Transactions = false
+		c.CommitEvery = 0
+		c.AbortShare = 0
 	}
 	return c, err
 }

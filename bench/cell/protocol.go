@@ -110,7 +110,9 @@ func Serve(ctx context.Context, in io.ReadCloser, out io.Writer, works map[strin
 		in.Close()
 		return err
 	}
-	run, end, read := make(chan struct{}, 1), make(chan struct{}), make(chan struct{})
+	run := make(chan struct{}, 1)
+	end := make(chan struct{})
+	read := make(chan struct{})
 	go func() {
 		defer close(read)
 		listen(lines, run, end)

@@ -43,7 +43,9 @@ func (a Axis) position(v float64) (_ float64, ok bool) {
 		if v <= 0 {
 			return 0, false
 		}
-		v, from, to = math.Log(v), math.Log(from), math.Log(to)
+		v = math.Log(v)
+		from = math.Log(from)
+		to = math.Log(to)
 	}
 	if math.IsNaN(v) || math.IsInf(v, 0) {
 		return 0, false

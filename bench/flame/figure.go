@@ -46,7 +46,9 @@ func Figure(title, unit string, head Side) (draw.Figure, error) {
 // cost is missing, the profiles are compared as percentages. Error: ErrEmpty.
 func Difference(title, unit string, base, head Side) (draw.Figure, error) {
 	if base.Cost <= 0 || head.Cost <= 0 {
-		base.Cost, head.Cost, unit = 100, 100, "%"
+		base.Cost = 100
+		head.Cost = 100
+		unit = "%"
 	}
 	t := draw.Table{Title: "Functions with the largest change in flat time",
 		Head: []string{"function", base.Name + ", flat, " + unit, head.Name, "change", "cumulative change"}}
@@ -199,9 +201,12 @@ func (p *painter) layOut(n *node, depth int, from float64) {
 }
 
 func (p *painter) draw(b *strings.Builder, f *frame) {
-	x, y, w := f.from*width, f.depth*rowHeight, f.width*width
-	tooltip, label, class := fmt.Sprintf("%s: %s %s, %.1f %%", f.name, p.text(f.all), p.unit, 100*f.width),
-		short(f.name), packageColour(f.name)
+	x := f.from * width
+	y := f.depth * rowHeight
+	w := f.width * width
+	tooltip := fmt.Sprintf("%s: %s %s, %.1f %%", f.name, p.text(f.all), p.unit, 100*f.width)
+	label := short(f.name)
+	class := packageColour(f.name)
 	if p.both {
 		tooltip = fmt.Sprintf("%s: from %s to %s %s, %s", f.name, draw.Short(f.all[0]), draw.Short(f.all[1]), p.unit,
 			p.text(f.all))

@@ -81,7 +81,8 @@ func Counted(blocks []Block) (n int) {
 func Tried(blocks []Block, number int) (tries, discarded int) {
 	for _, b := range blocks {
 		if b.Number == number {
-			if tries++; b.Discarded {
+			tries++
+			if b.Discarded {
 				discarded++
 			}
 		}

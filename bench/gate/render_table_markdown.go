@@ -27,7 +27,8 @@ func (r *Report) Table(all bool) []byte {
 		if r.folded(x) && !all {
 			continue
 		}
-		if shown++; shown == 1 {
+		shown++
+		if shown == 1 {
 			fmt.Fprintln(t, "metric\tbase\thead\tchange\tverdict")
 		}
 		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\n", x.label(), x.value(x.Base), x.value(x.Head), x.change(), x.Verdict)
@@ -94,7 +95,8 @@ func (r *Report) Markdown() []byte {
 	if len(moved) > listedRowsMax {
 		slices.SortStableFunc(moved, func(a, b *Row) int { return cmp.Compare(a.Verdict, b.Verdict) }) // FAIL is first
 	}
-	if r.markdownRows(&b, moved[:min(len(moved), listedRowsMax)]); len(moved) > listedRowsMax {
+	r.markdownRows(&b, moved[:min(len(moved), listedRowsMax)])
+	if len(moved) > listedRowsMax {
 		fmt.Fprintf(&b, "\nverdict.json has %d more changed metrics.\n", len(moved)-listedRowsMax)
 	}
 	for _, n := range r.Notes {

@@ -112,7 +112,8 @@ func countRedone(rejected []*Block) (n int, why string) {
 		if b.Cut {
 			continue
 		}
-		if why = b.Redo; b.invalidSurplus() <= 0 {
+		why = b.Redo
+		if b.invalidSurplus() <= 0 {
 			n++
 		}
 	}

@@ -70,7 +70,8 @@ func (h *Histogram) from(bucket int) (n float64) {
 func (h *Histogram) p99() int {
 	left := 0.99 * h.from(0)
 	for i, count := range h.Counts {
-		if left -= float64(count); left <= 0 {
+		left -= float64(count)
+		if left <= 0 {
 			return h.First + i
 		}
 	}

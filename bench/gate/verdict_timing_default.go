@@ -46,7 +46,10 @@ const (
 func SequentialRule(metrics []Metric, blockSeconds float64, restarts bool) Rule {
 	perMinute := max(1, min(sequentialBlocksMax/8, int(math.Round(60/blockSeconds))))
 	r := Default()
-	r.Metrics, r.ByNoise, r.Confirm, r.PassConfidence = metrics, false, 0, 0.98
+	r.Metrics = metrics
+	r.ByNoise = false
+	r.Confirm = 0
+	r.PassConfidence = 0.98
 	r.Looks = []int{sequentialBlocksMin, sequentialBlocksMax}
 	r.Sequential = &Sequential{PassFrom: max(sequentialBlocksMin, 2*perMinute), Seconds: 420, Patience: 32,
 		Tails: true}
@@ -153,7 +156,8 @@ func (d *Decision) Settled() (metrics []string) {
 
 // add passes the block with the given index to all tests.
 func (s *sequentialJudge) add(d *Decision, n int, b *Block) error {
-	if s.seconds += b.Seconds; s.Start(n) == n {
+	s.seconds += b.Seconds
+	if s.Start(n) == n {
 		s.seconds += s.Sequential.LinkSeconds
 	}
 	if len(d.Settled()) == 0 {
@@ -240,7 +244,9 @@ func (s *sequentialJudge) analyse(f *Finding, metric, blocks int, last bool) {
 	if s.Control {
 		f.applyControl(m)
 	}
-	f.Confirmed, f.ConfirmP, f.ConfirmChange = false, 0, 0
+	f.Confirmed = false
+	f.ConfirmP = 0
+	f.ConfirmChange = 0
 	if !f.Candidate {
 		return
 	}

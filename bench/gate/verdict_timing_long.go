@@ -223,7 +223,9 @@ func (j *judge) analyse(d *Decision, blocks int) {
 	for i, m := range j.Metrics {
 		f, y := &d.Findings[i], j.compared[i][:blocks]
 		estimate, upper := stats.HodgesLehmann(y), stats.UpperBound(y, j.PassConfidence, j.Seed)
-		f.P, f.Change, f.Upper = p[i], math.Expm1(estimate), math.Expm1(upper)
+		f.P = p[i]
+		f.Change = math.Expm1(estimate)
+		f.Upper = math.Expm1(upper)
 		f.Candidate = f.P <= j.LookAlpha() && estimate >= math.Log1p(m.Effect)
 		f.Bounded = upper < math.Log1p(m.Bound)
 		if j.Totals {
@@ -294,7 +296,9 @@ func (j *judge) describe(d *Decision) {
 		f, y := &d.Findings[i], j.compared[i][:d.Look]
 		low, high := stats.ShiftInterval(y, j.IntervalConfidence(), j.Seed)
 		_, f.Sigma = stats.MeanDeviation(y)
-		f.Low, f.High, f.PBetter = math.Expm1(low), math.Expm1(high), better[i]
+		f.Low = math.Expm1(low)
+		f.High = math.Expm1(high)
+		f.PBetter = better[i]
 		f.Detectable = j.Detectable(m, f.Sigma, d.Look)
 		f.Improved = f.PBetter <= j.LookAlpha() && stats.HodgesLehmann(y) <= -math.Log1p(max(m.Effect, f.Control))
 		if j.Totals {

@@ -154,7 +154,8 @@ func (j *judge) guard(metric int, total estimate) estimate {
 // requireBoundedTotal withdraws f.Bounded unless the total is bounded too.
 func (j *judge) requireBoundedTotal(f *Finding, metric int, total estimate, at moment) {
 	m := j.Metrics[metric]
-	if f.Total, f.OnlyInTotal = math.Expm1(total.mean), false; f.Total >= m.Bound {
+	f.Total, f.OnlyInTotal = math.Expm1(total.mean), false
+	if f.Total >= m.Bound {
 		f.Bounded = false
 		f.preferTotal(m)
 	}
@@ -199,7 +200,9 @@ func (s *sequentialJudge) analyseTotal(f *Finding, metric, blocks int, at moment
 	// No bet protects the total from being tested after every block.
 	if (at == atEnd || at == afterStart && s.Sequential.PerStart > 0) && s.provesShift(m, total, at) {
 		f.preferTotal(m)
-		f.Candidate, f.Bounded, f.P = true, false, min(f.P, s.Alpha)
+		f.Candidate = true
+		f.Bounded = false
+		f.P = min(f.P, s.Alpha)
 		return true
 	}
 	return false

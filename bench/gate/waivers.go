@@ -76,7 +76,8 @@ func ReadWaivers(name string, raw []byte, known func(metric string) bool, now ti
 			}
 			x.Allow = "1"
 		} else if x.Function != "" {
-			if w.Metric = "func " + x.Function; x.Metric != "" || !strings.HasSuffix(strings.TrimSpace(x.Allow), "%") {
+			w.Metric = "func " + x.Function
+			if x.Metric != "" || !strings.HasSuffix(strings.TrimSpace(x.Allow), "%") {
 				return nil, fail("function", "a waiver for a function names no metric, and allows a percentage")
 			}
 		} else if !known(w.Metric) {

@@ -151,7 +151,9 @@ func (n *node) requests() [][]byte {
 	frames := make([][]byte, len(n.run.batches))
 	for i := range frames {
 		req := kmsg.NewPtrProduceRequest()
-		req.Version, req.Acks, req.TimeoutMillis = versionProduce, -1, 10_000
+		req.Version = versionProduce
+		req.Acks = -1
+		req.TimeoutMillis = 10_000
 		t, p := kmsg.NewProduceRequestTopic(), kmsg.NewProduceRequestTopicPartition()
 		p.Records = n.run.batches[i]
 		t.Topic, t.Partitions = topic, append(t.Partitions, p)
@@ -209,9 +211,15 @@ func (n *node) fetch() error {
 // fetch reads offsets [from, to) with one request in flight.
 func fetch(w *wire, from, to int64) error {
 	req := kmsg.NewPtrFetchRequest()
-	req.Version, req.ReplicaID, req.MaxWaitMillis, req.MinBytes, req.MaxBytes = versionFetch, -1, 500, 1, fetchBytes
+	req.Version = versionFetch
+	req.ReplicaID = -1
+	req.MaxWaitMillis = 500
+	req.MinBytes = 1
+	req.MaxBytes = fetchBytes
 	t, p := kmsg.NewFetchRequestTopic(), kmsg.NewFetchRequestTopicPartition()
-	p.FetchOffset, p.PartitionMaxBytes, p.CurrentLeaderEpoch = 0x0102030405060708, fetchBytes, -1
+	p.FetchOffset = 0x0102030405060708
+	p.PartitionMaxBytes = fetchBytes
+	p.CurrentLeaderEpoch = -1
 	t.Topic, t.Partitions = topic, append(t.Partitions, p)
 	req.Topics = append(req.Topics, t)
 	frame := w.frame(req)

@@ -164,7 +164,9 @@ func (t *attempt) block(assigned Assignment, e *gate.Evidence) gate.Block {
 	if t.closed == nil {
 		b.Cut, b.Redo = true, "the attempt was interrupted"
 	} else {
-		b.Order, b.Redo, b.Discarded = t.closed.Order, t.closed.Discarded, t.closed.Discarded != ""
+		b.Order = t.closed.Order
+		b.Redo = t.closed.Discarded
+		b.Discarded = t.closed.Discarded != ""
 		b.Seconds = t.closed.Signals.Seconds
 		if len(t.closed.Redo) > 0 {
 			b.Redo = t.closed.Redo[0]

@@ -78,8 +78,9 @@ func Between(a, b Reading) Signals {
 		s.Foreign = max(0, (b.Busy-a.Busy)-(b.Own-a.Own)) / cpu
 	}
 	if s.Seconds > 0 {
-		s.CPU, s.IO, s.Memory = min(1, (b.CPU-a.CPU)/s.Seconds), min(1, (b.IO-a.IO)/s.Seconds),
-			min(1, (b.Memory-a.Memory)/s.Seconds)
+		s.CPU = min(1, (b.CPU-a.CPU)/s.Seconds)
+		s.IO = min(1, (b.IO-a.IO)/s.Seconds)
+		s.Memory = min(1, (b.Memory-a.Memory)/s.Seconds)
 	}
 	return s
 }

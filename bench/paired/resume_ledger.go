@@ -42,7 +42,10 @@ type Header struct {
 
 // key returns a hash of the fields that identify the comparison. The hash is part of the ledger's file name.
 func (h Header) key() string {
-	h.Schema, h.Fingerprint, h.Seed, h.Began = Schema, "", 0, time.Time{}
+	h.Schema = Schema
+	h.Fingerprint = ""
+	h.Seed = 0
+	h.Began = time.Time{}
 	raw, err := json.Marshal(h)
 	if err != nil {
 		panic(fmt.Sprintf("BUG: encode ledger header: %v", err))
@@ -65,7 +68,8 @@ func Elsewhere(root string, want Header) (paths []string) {
 		if err != nil || l.Kept() == 0 || l.Header.key() == mine {
 			continue
 		}
-		if l.Header.Lab = ""; l.Header.key() == want.key() {
+		l.Header.Lab = ""
+		if l.Header.key() == want.key() {
 			paths = append(paths, path)
 		}
 	}

@@ -81,7 +81,10 @@ func newIndexLine(e Entry) indexLine {
 		return l
 	}
 	r := e.Run
-	l.Kind, l.Started, l.Seconds, l.Commit = r.Kind, &r.Started, r.Seconds, r.Commit.Hash
+	l.Kind = r.Kind
+	l.Started = &r.Started
+	l.Seconds = r.Seconds
+	l.Commit = r.Commit.Hash
 	l.Fingerprint, l.Verdict, l.Text = r.Environment.Fingerprint, r.Verdict.Result, r.Verdict.Text
 	for _, t := range r.Verdict.Targets {
 		l.Targets[t.Result]++

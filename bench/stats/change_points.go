@@ -103,7 +103,9 @@ func split(x []float64) (at int, best float64) {
 		for _, v := range x[i+1:] {
 			toRight += math.Abs(x[i] - v)
 		}
-		left, right, across = left+toLeft, right-toRight, across-toLeft+toRight
+		left += toLeft
+		right -= toRight
+		across = across - toLeft + toRight
 		a, b := float64(i+1), float64(n-i-1)
 		if i+1 < changeSide {
 			continue

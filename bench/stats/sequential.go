@@ -68,7 +68,8 @@ func SequentialBound(y []float64, alpha float64) float64 {
 		return below.P() <= alpha
 	}
 	low, high := slices.Min(y), slices.Max(y)
-	if high += 10*(high-low) + 1e-9; !ruledOut(high) {
+	high += 10*(high-low) + 1e-9
+	if !ruledOut(high) {
 		return math.Inf(1)
 	}
 	for range 24 {

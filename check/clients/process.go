@@ -30,7 +30,9 @@ const exitTimeout = 5 * time.Minute
 // start runs a program, which is killed when ctx ends. Its standard output goes to out, which may be nil.
 func start(ctx context.Context, command []string, out io.Writer) (p *process, err error) {
 	p, cmd := &process{}, exec.CommandContext(ctx, command[0], command[1:]...)
-	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = out, &p.stderr, exitTimeout
+	cmd.Stdout = out
+	cmd.Stderr = &p.stderr
+	cmd.WaitDelay = exitTimeout
 	// The program stays in this process group, so that Ctrl-C also reaches the children of a build tool.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM}
 	if p.in, err = cmd.StdinPipe(); err != nil {
@@ -44,7 +46,8 @@ func start(ctx context.Context, command []string, out io.Writer) (p *process, er
 
 // wait waits for the program to exit, and describes its failure.
 func (p *process) wait() error {
-	if <-p.Exited; p.Err != nil {
+	<-p.Exited
+	if p.Err != nil {
 		return fmt.Errorf("%s: %w: %s", p.Name, p.Err, lastLines(p.stderr.String()))
 	}
 	return nil

@@ -33,7 +33,8 @@ func quickStart(ctx context.Context, dyno, dir string) (result tally, err error)
 			continue
 		}
 		s := newSession(ctx, cl, classic, c, nodes)
-		if s.take([]step{{"quick start", (*session).quickStart}}); s.failed {
+		s.take([]step{{"quick start", (*session).quickStart}})
+		if s.failed {
 			result.failf("%s: %v", cl.name, s.results[0])
 		} else {
 			result.Passed++

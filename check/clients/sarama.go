@@ -86,7 +86,9 @@ func login(topic string, records int, file string) error {
 		return err
 	}
 	c := sarama.NewConfig()
-	c.Producer.Return.Successes, c.Consumer.Return.Errors, c.Consumer.Offsets.Initial = true, true, sarama.OffsetOldest
+	c.Producer.Return.Successes = true
+	c.Consumer.Return.Errors = true
+	c.Consumer.Offsets.Initial = sarama.OffsetOldest
 	ca, _ := os.ReadFile(p["ssl.ca.location"]) // The property is missing if the listener does not use TLS.
 	c.Net.TLS.Config = &tls.Config{RootCAs: x509.NewCertPool()}
 	c.Net.TLS.Enable = c.Net.TLS.Config.RootCAs.AppendCertsFromPEM(ca)
@@ -94,7 +96,9 @@ func login(topic string, records int, file string) error {
 		c.Net.TLS.Config.Certificates = []tls.Certificate{pair}
 	}
 	s := &c.Net.SASL
-	s.Mechanism, s.User, s.Password = sarama.SASLMechanism(p["sasl.mechanism"]), p["sasl.username"], p["sasl.password"]
+	s.Mechanism = sarama.SASLMechanism(p["sasl.mechanism"])
+	s.User = p["sasl.username"]
+	s.Password = p["sasl.password"]
 	s.Enable = s.Mechanism != ""
 	s.SCRAMClientGeneratorFunc = func() sarama.SCRAMClient { return &exchange{mechanism: p["sasl.mechanism"]} }
 	if os.Getenv("SASL_HANDSHAKE") == "0" {

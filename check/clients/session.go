@@ -117,7 +117,9 @@ func (s *session) start(job string, args []string, onLine func(string)) (*proces
 func (s *session) await(r *reading, what string, done func() bool) error {
 	for {
 		r.mu.Lock()
-		ready, wrong, state := done(), r.wrong, r.String()
+		ready := done()
+		wrong := r.wrong
+		state := r.String()
 		r.mu.Unlock()
 		if ready || wrong != nil {
 			return wrong

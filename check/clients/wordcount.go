@@ -241,11 +241,13 @@ func (w *wordCount) readCounts(ctx context.Context) error {
 				continue
 			}
 			word := string(r.Key)
-			if w.counted[word]++; string(r.Value) != strconv.Itoa(w.counted[word]) {
+			w.counted[word]++
+			if string(r.Value) != strconv.Itoa(w.counted[word]) {
 				return fmt.Errorf("the word %s has the count %s at offset %d of partition %d, but %d is next", word,
 					r.Value, r.Offset, r.Partition, w.counted[word])
 			}
-			if w.total.Add(1); strings.HasPrefix(word, endPrefix) {
+			w.total.Add(1)
+			if strings.HasPrefix(word, endPrefix) {
 				left--
 			}
 		}

@@ -154,7 +154,9 @@ func parseStep(line string) (*step, error) {
 	}
 	if words := strings.Fields(line); len(words) > 3 && (words[0] == "allow" || words[0] == "deny") {
 		body, err := aclBody(words)
-		st.api, st.body, st.quiet = "CreateACLs", body, true
+		st.api = "CreateACLs"
+		st.body = body
+		st.quiet = true
 		return st, err
 	}
 	head := line

@@ -40,7 +40,8 @@ interrupted or had no coordinator.`,
   dyno agent --coordinator lab-1:9492 --key agents.key   # on each of two machines`,
 		Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
-			if a.Build = buildID(); stdio {
+			a.Build = buildID()
+			if stdio {
 				return exitcode.Wrap(exitcode.Unavailable, a.ServeStdio(cmd.Context()))
 			}
 			if _, _, err := net.SplitHostPort(a.Coordinator); err != nil {

@@ -17,7 +17,9 @@ func (fl *agentFlags) lend(cmd *cobra.Command, opt *bench.Options, benchmark fun
 			return exitcode.Wrap(exitcode.Usage, err)
 		}
 		defer pool.Close()
-		opt.Agents.Count, opt.Agents.Wait, opt.Agents.Run = fl.count, pool.Wait, pool.Run
+		opt.Agents.Count = fl.count
+		opt.Agents.Wait = pool.Wait
+		opt.Agents.Run = pool.Run
 	}
 	return benchmark()
 }

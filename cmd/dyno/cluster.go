@@ -57,7 +57,8 @@ func adminLogin(fl *clusterFlags, c *clusterctl.Client) (err error) {
 	if err := fl.apply(&cfg.Brokers, &cfg.TLS, &cfg.SASL); err != nil {
 		return err
 	}
-	if c.User = cfg.SASL.User; cfg.SASL.Mechanism != "" {
+	c.User = cfg.SASL.User
+	if cfg.SASL.Mechanism != "" {
 		if !cfg.TLS.On() {
 			return errors.New("a password is never sent over plain HTTP: add --tls-ca, or leave out the login flags")
 		}

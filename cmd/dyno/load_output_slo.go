@@ -116,7 +116,8 @@ func (fl *loadResultFlags) run(cmd *cobra.Command, cfg loadgen.Config, generate 
 // observed returns a function for loadgen.Config.Watch that updates the metrics, and then calls guard unless it is nil.
 func observed(metrics *loadgen.Metrics, guard func(*loadgen.Second) string) func(*loadgen.Second) string {
 	return func(sec *loadgen.Second) string {
-		if metrics.Observe(sec); guard == nil {
+		metrics.Observe(sec)
+		if guard == nil {
 			return ""
 		}
 		return guard(sec)

@@ -217,7 +217,8 @@ func (fl *maxrateFlags) apply(cmd *cobra.Command, cfg *bench.MaxrateConfig) (err
 func (fl *maxrateFlags) applyLoad(cmd *cobra.Command, cfg *bench.MaxrateConfig) (err error) {
 	if cmd.Flags().Changed("workload") {
 		notes, err := cfg.ReadWorkload(fl.workload, cmd.Flags().Changed)
-		if printWorkloadNotes(cmd, fl.workload, notes); err != nil {
+		printWorkloadNotes(cmd, fl.workload, notes)
+		if err != nil {
 			return exitcode.Wrap(exitcode.Usage, err)
 		}
 	}

@@ -167,7 +167,9 @@ func (n *node) fetch(next map[int]int64, sums map[int]uint32, m *meter) (more bo
 
 func (n *node) fetchRequest(next map[int]int64) *kmsg.FetchRequest {
 	req := kmsg.NewPtrFetchRequest()
-	req.Version, req.MaxBytes, req.MinBytes = fetchVersion, fetchBytesMax, 1
+	req.Version = fetchVersion
+	req.MaxBytes = fetchBytesMax
+	req.MinBytes = 1
 	t := kmsg.NewFetchRequestTopic()
 	t.TopicID = topicID
 	for p := range n.host.Partitions() { // iterate in partition order, because map order is random
@@ -176,7 +178,9 @@ func (n *node) fetchRequest(next map[int]int64) *kmsg.FetchRequest {
 			continue
 		}
 		part := kmsg.NewFetchRequestTopicPartition()
-		part.Partition, part.FetchOffset, part.PartitionMaxBytes = int32(p), offset, fetchPartBytesMax
+		part.Partition = int32(p)
+		part.FetchOffset = offset
+		part.PartitionMaxBytes = fetchPartBytesMax
 		t.Partitions = append(t.Partitions, part)
 	}
 	req.Topics = append(req.Topics, t)

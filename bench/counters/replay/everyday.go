@@ -85,7 +85,9 @@ func (r *everydayRun) read(m *meter) error {
 
 // follow opens a fetch session for all partitions, and fetches each new batch of partition 0.
 func (r *everydayRun) follow(m *meter) error {
-	n, next, sums := r.c.nodes[0], map[int]int64{}, map[int]uint32{0: r.sent[0]}
+	n := r.c.nodes[0]
+	next := map[int]int64{}
+	sums := map[int]uint32{0: r.sent[0]}
 	end := func(p int) int64 { return int64(n.host.Offsets(p).HighWatermark) }
 	for p := range n.host.Partitions() {
 		next[p] = end(p)
@@ -96,7 +98,8 @@ func (r *everydayRun) follow(m *meter) error {
 			return err
 		}
 		req := n.fetchRequest(next)
-		if req.SessionID, req.SessionEpoch = id, epoch; id != 0 {
+		req.SessionID, req.SessionEpoch = id, epoch
+		if id != 0 {
 			req.Topics[0].Partitions = req.Topics[0].Partitions[:1]
 		}
 		err := n.exchange(req, m, func(resp *kmsg.FetchResponse) (err error) {

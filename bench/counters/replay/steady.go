@@ -125,7 +125,10 @@ func (r *steadyRun) produce(m *meter) error {
 // oneRequest returns a Produce request with acks=all that sends the ith batch to partition i.
 func oneRequest(batches ...[]byte) burst {
 	req, t := kmsg.NewPtrProduceRequest(), kmsg.NewProduceRequestTopic()
-	req.Version, req.Acks, req.TimeoutMillis, t.Topic = produceVersion, -1, 30_000, topic
+	req.Version = produceVersion
+	req.Acks = -1
+	req.TimeoutMillis = 30_000
+	t.Topic = topic
 	for p, batch := range batches {
 		part := kmsg.NewProduceRequestTopicPartition()
 		part.Partition, part.Records = int32(p), batch

@@ -88,7 +88,9 @@ func newWorkload() *workload {
 
 func (w *workload) request(r *rand.Rand, leader int, sequence *[partitions]int32) (*kmsg.ProduceRequest, int64) {
 	req := kmsg.NewPtrProduceRequest()
-	req.Version, req.Acks, req.TimeoutMillis = produceVersion, -1, 30_000
+	req.Version = produceVersion
+	req.Acks = -1
+	req.TimeoutMillis = 30_000
 	if r.IntN(acksOneIn) == 0 {
 		req.Acks = 1
 	}

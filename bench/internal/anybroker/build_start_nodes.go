@@ -125,7 +125,8 @@ func (n *Nodes) connect(ctx context.Context, p *Project, ready process.Shell, ad
 	if n.Cluster != nil {
 		n.Cluster.Close()
 	}
-	if n.Cluster = c; len(c.brokers) < brokers {
+	n.Cluster = c
+	if len(c.brokers) < brokers {
 		return fmt.Errorf("it lists %d brokers, want %d", len(c.brokers), brokers)
 	}
 	return nil

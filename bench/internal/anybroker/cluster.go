@@ -88,7 +88,8 @@ func ConnectToAll(ctx context.Context, e Endpoint) (*Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err = c.Lost(ctx); len(c.brokers) < len(e.Brokers) {
+	err = c.Lost(ctx)
+	if len(c.brokers) < len(e.Brokers) {
 		err = fmt.Errorf("the cluster lists %d brokers, want %d", len(c.brokers), len(e.Brokers))
 	}
 	if err != nil {
@@ -141,7 +142,10 @@ func (c *Cluster) RequestTopics(ctx context.Context, cfg loadgen.Config) error {
 	for key, value := range cfg.TopicConfigs {
 		configs[key] = &value
 	}
-	cfg.Brokers, cfg.TLS, cfg.SASL, cfg.TopicConfigs = c.endpoint.Brokers, c.endpoint.TLS, c.endpoint.SASL, nil
+	cfg.Brokers = c.endpoint.Brokers
+	cfg.TLS = c.endpoint.TLS
+	cfg.SASL = c.endpoint.SASL
+	cfg.TopicConfigs = nil
 	cfg.RF = cmp.Or(cfg.RF, min(replicasDefault, len(c.brokers)))
 	c.Config = cfg
 	if err := c.requireAbsent(ctx, names); err != nil {

@@ -87,12 +87,20 @@ func (l *Load) Prepare(warmup, window time.Duration, notes io.Writer) error {
 			"note: the workload's duration and warm-up are ignored: each run warms up for %v (--warmup) "+
 				"and is measured for %v (--window)\n", warmup, window)
 	}
-	c.Warmup, c.Duration, c.Records, c.UntilSteady, c.SteadyFor = warmup, window, 0, false, 0
+	c.Warmup = warmup
+	c.Duration = window
+	c.Records = 0
+	c.UntilSteady = false
+	c.SteadyFor = 0
 	l.dropIgnored(notes)
-	c.Create, c.Delete, c.ProbeDuration = false, false, -1
+	c.Create = false
+	c.Delete = false
+	c.ProbeDuration = -1
 	// The last value of a key is known only after the load.
 	c.Verify, c.VerifyLive = true, !compacts(c)
-	c.Partitions, c.ConnectTimeout, c.DrainTimeout = cmp.Or(c.Partitions, 8), requestTimeout, drainTimeout
+	c.Partitions = cmp.Or(c.Partitions, 8)
+	c.ConnectTimeout = requestTimeout
+	c.DrainTimeout = drainTimeout
 	if l.Lane == LaneBroker { // the nodes are local, and each crash of a node would cost several timeouts
 		c.DrainTimeout /= 3
 	}
@@ -208,7 +216,9 @@ func Validate(c loadgen.Config) error { return ValidateOn(c, 0) }
 
 // ValidateOn is like Validate, for a workload that the given number of agents share.
 func ValidateOn(c loadgen.Config, agents int) error {
-	c.Brokers, c.Create, c.Agents = []string{"unset:9092"}, true, make([]loadgen.Agent, agents)
+	c.Brokers = []string{"unset:9092"}
+	c.Create = true
+	c.Agents = make([]loadgen.Agent, agents)
 	return asUsage(c.Validate())
 }
 

@@ -171,7 +171,8 @@ func (m *Macro) start(ctx context.Context, pair []Run, programOf func(int) (stri
 	})
 	for _, r := range pair {
 		b := m.running[r.Turn.Side]
-		if b.clusters = slices.DeleteFunc(b.clusters, func(c *process.Cluster) bool { return c == nil }); err == nil {
+		b.clusters = slices.DeleteFunc(b.clusters, func(c *process.Cluster) bool { return c == nil })
+		if err == nil {
 			b.program, err = oneProgram(b.clusters[0], programOf)
 		}
 	}

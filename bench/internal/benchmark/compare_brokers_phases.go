@@ -73,10 +73,14 @@ type phase struct {
 
 // macroLoad completes the load of a phase.
 func macroLoad(topic string, c loadgen.Config) anybroker.Load {
-	c.Topic, c.Acks, c.RF = topic, loadgen.AcksAll, process.DefaultNodes
+	c.Topic = topic
+	c.Acks = loadgen.AcksAll
+	c.RF = process.DefaultNodes
 	c.Partitions = cmp.Or(c.Partitions, process.DefaultPartitions)
 	c.Workload.Size.Fixed = cmp.Or(c.Workload.Size.Fixed, macroRecordBytes)
-	c.Verify, c.ProbeDuration, c.DrainTimeout = true, -1, 10*time.Second
+	c.Verify = true
+	c.ProbeDuration = -1
+	c.DrainTimeout = 10 * time.Second
 	return anybroker.Load{Config: c, Sequential: true}
 }
 
@@ -140,7 +144,9 @@ func (m *Macro) warmUp(ctx context.Context, r *macroRun) error {
 		if p.fill == 0 {
 			cfg.Duration = m.Warmup
 		} else { // A topic is filled at full speed.
-			cfg.Rate, cfg.Warmup, cfg.Duration = 0, 0, 0
+			cfg.Rate = 0
+			cfg.Warmup = 0
+			cfg.Duration = 0
 		}
 		if err := m.whileUp(ctx, p, r, func(ctx context.Context) error {
 			out, _, err := p.load.Run(ctx, m.lab, "", cfg, nil)
@@ -238,7 +244,8 @@ func (m *Macro) produce(ctx context.Context, p *phase, r *macroRun) (got *produc
 		return nil, err
 	}
 	r.out.LongestMS = max(r.out.LongestMS, got.out.LongestMS)
-	if r.out.Status, r.out.Problem = got.out.Status, got.out.Problem; r.ended() {
+	r.out.Status, r.out.Problem = got.out.Status, got.out.Problem
+	if r.ended() {
 		return nil, nil
 	}
 	if got.Detail.Confirmed == 0 {
@@ -320,7 +327,8 @@ func (m *Macro) sustained(ctx context.Context, p *phase, r *macroRun) (int64, er
 	if got == nil {
 		return 0, err
 	}
-	if r.out.Values[ValueSustained] = got.MsgsPerS; len(window) < 2 {
+	r.out.Values[ValueSustained] = got.MsgsPerS
+	if len(window) < 2 {
 		return got.Acked, nil
 	}
 	if written, read, ok := window.Traffic(macroRecordBytes * process.DefaultNodes); ok {
@@ -373,7 +381,8 @@ func (m *Macro) profiled(ctx context.Context, p *phase, r *macroRun) (records in
 		}
 		for records == 0 || taking.Err() == nil {
 			n, err := p.run(m, ctx, p, r)
-			if records += n; n == 0 || err != nil {
+			records += n
+			if n == 0 || err != nil {
 				return err
 			}
 		}

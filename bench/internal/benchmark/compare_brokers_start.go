@@ -47,7 +47,8 @@ func (m *Macro) plainTrial(p *Program, dir, name string) *lab.Trial {
 
 // trial adds the user's settings, which it writes to dir.
 func (m *Macro) trial(p *Program, dir, name string) (t *lab.Trial, err error) {
-	if t = m.plainTrial(p, dir, name); m.Settings != "" {
+	t = m.plainTrial(p, dir, name)
+	if m.Settings != "" {
 		t.Up, err = process.SettingsArgs(dir, m.Settings)
 	}
 	return t, err

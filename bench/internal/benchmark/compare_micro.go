@@ -150,8 +150,9 @@ func (m *Micro) runChildren(ctx context.Context, runs []Run,
 	}
 	for i, r := range runs {
 		if early[i] != nil { // the error may contain local paths, so it is not stored in the result
-			outs[i].Began, outs[i].Status, outs[i].Problem = time.Now(), paired.Invalid,
-				"the measuring process crashed or hung"
+			outs[i].Began = time.Now()
+			outs[i].Status = paired.Invalid
+			outs[i].Problem = "the measuring process crashed or hung"
 			died = errors.Join(died, fmt.Errorf("%s: %w", r.Turn.Side, early[i]))
 			continue
 		}
@@ -162,7 +163,10 @@ func (m *Micro) runChildren(ctx context.Context, runs []Run,
 			}
 			res.Values = map[string]float64{ValueProfiled: res.Values[partOf(p.Metric).name+"_cpu"]}
 		}
-		outs[i].Status, outs[i].Values, outs[i].Began, outs[i].Seconds = paired.OK, res.Values, res.Began, res.Seconds
+		outs[i].Status = paired.OK
+		outs[i].Values = res.Values
+		outs[i].Began = res.Began
+		outs[i].Seconds = res.Seconds
 		did = res.Work
 	}
 	return outs, did, died, nil
@@ -172,8 +176,9 @@ func (m *Micro) runChildren(ctx context.Context, runs []Run,
 // as invalid.
 func violationOutcomes(outs []paired.Outcome, err error) []paired.Outcome {
 	for i := range outs {
-		outs[i].Began, outs[i].Status, outs[i].Problem = time.Now(), paired.Invalid,
-			"a later run of the block violated a guarantee"
+		outs[i].Began = time.Now()
+		outs[i].Status = paired.Invalid
+		outs[i].Problem = "a later run of the block violated a guarantee"
 	}
 	last := &outs[len(outs)-1]
 	last.Status, last.Problem = paired.Failed, err.Error()

@@ -169,7 +169,9 @@ func (s *Scenario) measure(ctx context.Context, r Run, programOf func(int) (stri
 		return out, err
 	}
 	out.Seconds = time.Since(out.Began).Seconds()
-	out.Status, out.Problem, out.Values = line.Repetition.Status, line.Repetition.Problem, line.Repetition.Values
+	out.Status = line.Repetition.Status
+	out.Problem = line.Repetition.Problem
+	out.Values = line.Repetition.Values
 	_, out.Lagged = line.Observed[lab.ObservedLag]
 	if failed := line.Observed[lab.ObservedErrors]; failed != "" && out.Status == record.OK {
 		out.Status, out.Problem = record.Invalid, failed

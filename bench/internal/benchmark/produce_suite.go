@@ -85,12 +85,16 @@ func (c *SuiteConfig) setDefaults() {
 	c.Acks = cmp.Or(c.Acks, "all")
 	c.Warmup = cmp.Or(c.Warmup, 2*time.Second)
 	c.Seed = cmp.Or(c.Seed, 1)
-	repetitions, window, halfWindow := 3, 15*time.Second, 5*time.Second
+	repetitions := 3
+	window := 15 * time.Second
+	halfWindow := 5 * time.Second
 	switch {
 	case c.Burst:
 		window = 5 * time.Second
 	case c.FullSize:
-		repetitions, window, halfWindow = 1, 10*time.Minute, time.Minute
+		repetitions = 1
+		window = 10 * time.Minute
+		halfWindow = time.Minute
 		c.WALBudget = cmp.Or(c.WALBudget, lab.DefaultWALBudget)
 	default:
 		c.WALBudget = cmp.Or(c.WALBudget, walBudgetScaled/int64(max(1, (c.Nodes+2)/3))>>20<<20)
@@ -192,7 +196,9 @@ const lightRate = 500
 
 // pacedSpec changes spec into one of pacedArms, for brokers that accept at most the full rate.
 func (c *SuiteConfig) pacedSpec(spec lab.LoadSpec, arm string, full float64) lab.LoadSpec {
-	spec.Rate, spec.Warmup, spec.Window = full/2, c.Warmup, c.HalfWindow
+	spec.Rate = full / 2
+	spec.Warmup = c.Warmup
+	spec.Window = c.HalfWindow
 	if arm == conclusion.ArmLight { // No queue has to build up, so a shorter warm-up suffices.
 		spec.Rate, spec.Warmup = min(lightRate, full/10), c.Warmup/2
 	}

@@ -55,7 +55,8 @@ var waitRoutes = map[attribute.Source]string{attribute.WallProfile: "/debug/fgpr
 
 // take profiles all brokers of a run in parallel.
 func (p *Profiling) take(ctx context.Context, client *http.Client, c *process.Cluster, r Run) error {
-	if client = c.AdminClient(client); p.TakesWaits(r.Turn.Place) {
+	client = c.AdminClient(client)
+	if p.TakesWaits(r.Turn.Place) {
 		return p.takeWaits(ctx, client, c, r.Dir)
 	}
 	return c.Each(func(i int) error {

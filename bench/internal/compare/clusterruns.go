@@ -210,7 +210,10 @@ func (c *clusterRuns) runSwitch(ctx context.Context, side paired.Side) error {
 
 // settling returns the load that brings a cluster to its steady state. It also measures the generator's capacity.
 func settling(cfg loadgen.Config, limit time.Duration) loadgen.Config {
-	cfg.UntilSteady, cfg.Duration, cfg.Warmup, cfg.ProbeDuration = true, limit, 0, 0
+	cfg.UntilSteady = true
+	cfg.Duration = limit
+	cfg.Warmup = 0
+	cfg.ProbeDuration = 0
 	cfg.Verify = cfg.VerifyLive // reading a compacted topic back after minutes of load would take minutes more
 	return cfg
 }
@@ -306,7 +309,8 @@ func (c *clusterRuns) generate(ctx context.Context, name string, side paired.Sid
 		return out, r, err
 	}
 	g := c.described.Generators
-	if g.Runs++; r.Saturated == loadgen.BottleneckGenerator {
+	g.Runs++
+	if r.Saturated == loadgen.BottleneckGenerator {
 		g.Limited++
 	}
 	if fleet := r.Detail.Fleet; fleet != nil {

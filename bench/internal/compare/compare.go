@@ -118,7 +118,8 @@ func (e *Fault) Unwrap() error { return e.Err }
 func (c *Comparison) prepare() (err error) {
 	c.Repo = cmp.Or(c.Repo, ".")
 	shortest := lab.WindowMin
-	if c.Long = c.Long || c.Benchmark != nil; c.Sequential() {
+	c.Long = c.Long || c.Benchmark != nil
+	if c.Sequential() {
 		c.Warmup, c.Window = cmp.Or(c.Warmup, time.Second), cmp.Or(c.Window, benchmark.DefaultWindow)
 		shortest = benchmark.DefaultWindow / 2
 	}
@@ -199,7 +200,9 @@ func (c *Comparison) rule() (gate.Rule, error) {
 		block := benchmark.DefaultBlock + 2*(c.Window-benchmark.DefaultWindow)
 		r := gate.SequentialRule(c.Benchmark(nil).Metrics(), block.Seconds(), true)
 		// The rest of ten minutes is left for building both commits, and for profiling them after a late FAIL.
-		r.Sequential.Narrows, r.Sequential.LinkSeconds, r.Sequential.Seconds = true, 8, 470
+		r.Sequential.Narrows = true
+		r.Sequential.LinkSeconds = 8
+		r.Sequential.Seconds = 470
 		r.Sequential.Luck, r.Sequential.Patience = benchmark.DefaultLuck, 32
 		return c.restrict(r)
 	}

@@ -146,7 +146,8 @@ func (c *execution) Link(ctx context.Context, slot paired.Slot, t paired.Assignm
 	if err := process.Parallel(len(sides), func(i int) error {
 		p := &linked[i]
 		tree := p.Tree
-		if p.Path = otherPath(p.Path); t.Null {
+		p.Path = otherPath(p.Path)
+		if t.Null {
 			tree = c.programs[paired.Base].Tree
 		}
 		return p.Link(ctx, tree, t.Layouts[p.Side])

@@ -64,7 +64,9 @@ func (c *Comparison) scenarioConflict() string {
 // because its figure is noisy, so an undecided comparison always gets its second analysis.
 func (c *Comparison) scenarioRule() gate.Rule {
 	r := gate.Default()
-	r.Metrics, r.Nulls, r.ByNoise = c.Benchmark(nil).Metrics(), c.Nulls, false
+	r.Metrics = c.Benchmark(nil).Metrics()
+	r.Nulls = c.Nulls
+	r.ByNoise = false
 	r.Looks = []int{benchmark.ScenarioBlocks, 2 * benchmark.ScenarioBlocks}
 	r.Confirm = benchmark.ScenarioConfirm
 	if len(c.Looks) > 0 { // Noise that needs many blocks also needs a longer retest.

@@ -57,7 +57,9 @@ func (m *imageRuns) open(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	m.pods, m.pause, m.cpu = pods, max(m.req.Pause, 0), m.readCPU
+	m.pods = pods
+	m.pause = max(m.req.Pause, 0)
+	m.cpu = m.readCPU
 	if err := m.start(ctx); err != nil {
 		return err
 	}
@@ -218,7 +220,8 @@ func (m *imageRuns) readCPU(ctx context.Context, side paired.Side) (sum float64)
 	}
 	wg.Wait()
 	for n, b := range m.brokers[i] {
-		if sum += now[n]; m.marks[i] != nil && now[n] >= m.marks[i][n] {
+		sum += now[n]
+		if m.marks[i] != nil && now[n] >= m.marks[i][n] {
 			m.described.Images[i].Broker(n+1, b.Machine).CPUSeconds += now[n] - m.marks[i][n]
 		}
 	}
@@ -241,7 +244,8 @@ func (m *imageRuns) confirm(ctx context.Context) error {
 // close deletes the brokers' pods. The removal command may already have taken the right to do so, but Kubernetes then
 // removes the pods together with the coordinator's pod.
 func (m *imageRuns) close(ctx context.Context) error {
-	if m.disconnect(); m.pods == nil {
+	m.disconnect()
+	if m.pods == nil {
 		return nil
 	}
 	defer m.pods.Close()

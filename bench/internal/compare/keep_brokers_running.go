@@ -50,7 +50,8 @@ func (k *keptRunning) Link(ctx context.Context, s paired.Slot, a paired.Assignme
 	var stopping sync.WaitGroup
 	stopping.Go(func() { stopErr = k.macro.Stop() })
 	hashes, err := k.execution.Link(ctx, s, a)
-	if stopping.Wait(); stopErr != nil || err != nil {
+	stopping.Wait()
+	if stopErr != nil || err != nil {
 		return nil, errors.Join(stopErr, err)
 	}
 	k.layouts = a.Layouts
@@ -84,7 +85,8 @@ func (k *keptRunning) Run(ctx context.Context, turns []paired.Turn) iter.Seq2[pa
 			return
 		}
 		for i, out := range outs {
-			if out.Dir = runs[i].Dir; !yield(out, nil) {
+			out.Dir = runs[i].Dir
+			if !yield(out, nil) {
 				return
 			}
 		}

@@ -87,7 +87,9 @@ func runProject(ctx context.Context, opt lab.Options, cfg *Comparison) (_ *concl
 // prepare builds the decision rule from the user's options. Error: ErrUsage.
 func (p *projectRuns) prepare(opt *lab.Options) error {
 	c := p.cfg
-	c.Warmup, c.Window, c.Limits = 0, p.window, p.limits
+	c.Warmup = 0
+	c.Window = p.window
+	c.Limits = p.limits
 	p.load.Facts["start_warmup_s"] = p.warmup.Seconds()
 	return c.prepareLoad(opt, p.load, p.warmup, 4*time.Second)
 }
@@ -123,7 +125,9 @@ func (p *projectRuns) checkSideBySide(ctx context.Context) error {
 		p.lab.CautionLast(note)
 		p.lab.Warn(errors.Join(errors.New(note), err).Error())
 	}
-	p.cfg.Long, p.load.Config.Duration, p.load.Config.Warmup = true, 0, 0
+	p.cfg.Long = true
+	p.load.Config.Duration = 0
+	p.load.Config.Warmup = 0
 	return cmp.Or(ctx.Err(), p.prepare(p.lab.Opt))
 }
 

@@ -67,7 +67,8 @@ func RunLatency(ctx context.Context, opt lab.Options, req Request, purpose Purpo
 	}
 	fmt.Fprintln(opt.Err, "building both commits for the latency check; the first build on a machine takes minutes")
 	check, err := c.buildCheck(ctx, builder, base, head)
-	if check.Progress, check.ForHistory = opt.Err, purpose == ForHistory; purpose != ForGate {
+	check.Progress, check.ForHistory = opt.Err, purpose == ForHistory
+	if purpose != ForGate {
 		check.Waivers = nil
 	}
 	var r *gate.Report

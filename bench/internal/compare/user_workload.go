@@ -63,7 +63,8 @@ func (c *Comparison) prepareLoad(opt *lab.Options, load *anybroker.Load, warmup,
 	rule := LoadRule(load.Metrics(), c.Looks, control)
 	if load.Sequential {
 		rule = gate.SequentialRule(load.Metrics(), benchmark.RunsPerBlock*load.RunTime().Seconds(), !control)
-		if rule.Control = control; load.Lane == anybroker.LaneImages {
+		rule.Control = control
+		if load.Lane == anybroker.LaneImages {
 			rule.Sequential.LinkSeconds, rule.Sequential.Seconds = c.Clusters.startTime().Seconds(), imageTime.Seconds()
 		}
 	}
@@ -107,7 +108,9 @@ func (s *sequence) Link(_ context.Context, _ paired.Slot, a paired.Assignment) (
 func (s *sequence) Run(ctx context.Context, turns []paired.Turn) iter.Seq2[paired.Outcome, error] {
 	return func(yield func(paired.Outcome, error) bool) {
 		for _, t := range turns {
-			r, side, began := s.lab.Progress, t.Side, time.Now()
+			r := s.lab.Progress
+			side := t.Side
+			began := time.Now()
 			r.Done, r.Total = benchmark.RunsPerBlock*t.Done+t.Place-1, benchmark.RunsPerBlock*t.Of
 			if s.load.Sequential { // The rule asks for one block at a time, so the total is unknown.
 				r.Total = 0

@@ -120,7 +120,9 @@ func (v *Verdict) row(m *MetricResult) gate.Row {
 	row := gate.Row{Name: m.Name, Unit: m.Unit, Base: &m.Base, Head: &m.Head, Verdict: gate.Advisory,
 		Note: "informational"}
 	if m.Unit == "ns" {
-		row.Unit, row.Base, row.Head = "ms", new(m.Base/1e6), new(m.Head/1e6)
+		row.Unit = "ms"
+		row.Base = new(m.Base / 1e6)
+		row.Head = new(m.Head / 1e6)
 	}
 	if m.Base > 0 {
 		change := m.Head/m.Base - 1
@@ -135,7 +137,9 @@ func (v *Verdict) row(m *MetricResult) gate.Row {
 		return row
 	}
 	low, high := IntervalOf(f, by)
-	row.Change, row.Interval, row.Note = new(Relative(by, f.Change)), &[2]float64{low, high}, ""
+	row.Change = new(Relative(by, f.Change))
+	row.Interval = &[2]float64{low, high}
+	row.Note = ""
 	row.Verdict = cmp.Or(map[string]gate.Verdict{WordWorse: gate.Fail, wordBetter: gate.Improved,
 		WordBounded: gate.Pass}[FindingWord(f)], gate.Inconclusive)
 	return row

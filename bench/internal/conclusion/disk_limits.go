@@ -70,7 +70,8 @@ func DeclareDiskUnits(run *record.Run) {
 		for _, rep := range arm.Repetitions {
 			for i := range DiskUses(rep.Values) {
 				for _, u := range diskUnits {
-					if u.Name = diskValue(i+1, u.Name); !slices.Contains(run.Units, u) {
+					u.Name = diskValue(i+1, u.Name)
+					if !slices.Contains(run.Units, u) {
 						run.Units = append(run.Units, u)
 					}
 				}

@@ -47,7 +47,9 @@ func Settle(run *record.Run, t Goal) record.Target {
 		return t
 	}
 	iv := stats.MedianInterval(found, Confidence)
-	t.Low, t.High, t.Coverage = iv.Low, iv.High, iv.Coverage
+	t.Low = iv.Low
+	t.High = iv.High
+	t.Coverage = iv.Coverage
 	if t.Bound() {
 		t.Value = stats.Median(found)
 	} else {

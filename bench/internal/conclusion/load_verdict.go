@@ -152,7 +152,8 @@ func (o *LoadOutcome) Verdict() LoadVerdict {
 		v.Headline, v.result = v.Headline+", but "+counted, record.Unclear
 	}
 	if o.Interrupted && v.ExitCode != exitViolation {
-		if v.Headline = "until then, " + v.Headline; v.result == record.OK && len(o.Limits) == 0 {
+		v.Headline = "until then, " + v.Headline
+		if v.result == record.OK && len(o.Limits) == 0 {
 			v.Headline = ""
 		}
 		v.ExitCode, v.Headline = exitIncomplete, Join("the run was "+o.Problem, v.Headline)

@@ -93,7 +93,8 @@ func parseLimit(text string) (Limit, error) {
 	if count, ok := setting.ParseCount(digits); ok {
 		number, err = float64(count), nil
 	}
-	if l.Limit = number; percent {
+	l.Limit = number
+	if percent {
 		l.Limit /= 100
 	}
 	switch name {
@@ -113,7 +114,8 @@ func parseLimit(text string) (Limit, error) {
 		}
 	case "outage", "client-outage", "recovery", "in-sync":
 		d, ok := setting.ParseDuration(value)
-		if l.Limit = float64(d); !ok || d < 0 || !upper {
+		l.Limit = float64(d)
+		if !ok || d < 0 || !upper {
 			return l, fmt.Errorf("want the longest time, such as %s=10s", name)
 		}
 	default:
@@ -123,7 +125,8 @@ func parseLimit(text string) (Limit, error) {
 			return l, fmt.Errorf("%w; other limits are e2e-QUANTILE, rate, errors, lost, duplicated, reordered, lag, "+
 				"outage, client-outage, recovery and in-sync", err)
 		}
-		if l.Figure, l.Limit = "response_"+quantile, float64(atMost); e2e {
+		l.Figure, l.Limit = "response_"+quantile, float64(atMost)
+		if e2e {
 			l.Figure = "e2e_" + quantile
 		}
 	}

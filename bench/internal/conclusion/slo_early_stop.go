@@ -19,7 +19,8 @@ func Guard(limits []Limit, patience time.Duration) func(*loadgen.Second) string 
 			case !missed:
 				missedFor[i] = 0
 			default:
-				if missedFor[i] += sec.Length; missedFor[i].Round(time.Second) >= patience {
+				missedFor[i] += sec.Length
+				if missedFor[i].Round(time.Second) >= patience {
 					return stoppedBy(limits[i]) + fmt.Sprint(patience)
 				}
 			}

@@ -172,7 +172,9 @@ func Grouped(v float64) string {
 
 // safetyOf judges whether all acknowledged records were read back intact.
 func safetyOf(run *record.Run) Judgement {
-	acked, unchecked, missed := 0.0, 0.0, 0
+	acked := 0.0
+	unchecked := 0.0
+	missed := 0
 	wrong := map[string]float64{}
 	var where []string
 	for _, arm := range run.Arms {
@@ -189,7 +191,8 @@ func safetyOf(run *record.Run) Judgement {
 			}
 			acked, unchecked = acked+rep.Values["acked"], unchecked+rep.Values[ValueUnchecked]
 			for _, name := range harms {
-				if wrong[name] += rep.Values[name]; rep.Values[name] > 0 && !slices.Contains(where, arm.Name) {
+				wrong[name] += rep.Values[name]
+				if rep.Values[name] > 0 && !slices.Contains(where, arm.Name) {
 					where = append(where, arm.Name)
 				}
 			}
@@ -290,7 +293,8 @@ func disturbances(run *record.Run) (hit, windows int, most float64) {
 			windows++
 			told = told || Has(rep.Values, ValueOther)
 			taken := rep.Values[ValueOther] + rep.Values[ValueStolen]
-			if most = max(most, taken); taken > disturbed {
+			most = max(most, taken)
+			if taken > disturbed {
 				hit++
 			}
 		}

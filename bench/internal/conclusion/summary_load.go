@@ -20,7 +20,9 @@ func (l *JudgedLimit) Word() string {
 
 // LoadAnswer summarizes a load.
 func LoadAnswer(r *loadgen.Result, o *LoadOutcome) Answer {
-	a, settings, figures := Answer{}, LoadSettings(r), LoadFigures(r)
+	a := Answer{}
+	settings := LoadSettings(r)
+	figures := LoadFigures(r)
 	pace := map[string]string{"open": "at " + Grouped(number(settings["rate"])) + " records/s",
 		"closed": "in a closed loop", "saturating": "at full speed"}[r.Detail.Mode]
 	a.Title = fmt.Sprintf("Load on %.80v %s, acks=%v", settings["topic"], pace, settings["acks"])

@@ -83,7 +83,10 @@ func addLossCells(p *scenario.Plan, mode string) {
 	s := scenario.Shape{SizeBytes: conclusion.Kib, Partitions: process.DefaultPartitions, Acks: mode,
 		Rate: acksLossRate}
 	spec := p.Spec(s)
-	spec.Producers, spec.Spread, spec.Probe, spec.Warmup = 1, 1, -1, 0
+	spec.Producers = 1
+	spec.Spread = 1
+	spec.Probe = -1
+	spec.Warmup = 0
 	events := map[string]scenario.Events{"kill-leader": scenario.Kills(kills),
 		"kill-all": scenario.Whole(syscall.SIGKILL)}
 	for _, loss := range acksLosses {

@@ -67,7 +67,10 @@ func buildAge(cfg lab.ExperimentConfig) lab.Experiment {
 	load := scenario.Age{Duration: cmp.Or(cfg.Duration, ageDuration), Tail: time.Minute, Restarts: 12, Divisor: 1,
 		MemoryBytes: ageMemoryBytes}
 	if cfg.Quick {
-		load.Duration, load.Tail, load.Restarts, load.Divisor = cmp.Or(cfg.Duration, time.Minute), 10*time.Second, 2, 5
+		load.Duration = cmp.Or(cfg.Duration, time.Minute)
+		load.Tail = 10 * time.Second
+		load.Restarts = 2
+		load.Divisor = 5
 	}
 	reps := cfg.Once(1)
 	p := scenario.Plan{Cfg: cfg, E: lab.Experiment{Long: true, Peers: []string{"kafka"}, Answer: whatLevelsOff,

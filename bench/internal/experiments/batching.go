@@ -66,7 +66,10 @@ func buildBatching(cfg lab.ExperimentConfig) lab.Experiment {
 		p.SlowFamily(f.family, batchingConfigs, scenario.Shape{Partitions: f.partitions}, []int{1, 16, 64, 256, 1024})
 	}
 	at := func(i int) string { return scenario.HeadlineName(batchingConfigs[i]) }
-	first, unbatched, timer, last := at(0), at(4), at(5), at(6)
+	first := at(0)
+	unbatched := at(4)
+	timer := at(5)
+	last := at(6)
 	p.AtLeast("the claim: throughput of F vs. A", "throughput", last, first, batchingClaim)
 	p.AtLeast("throughput, natural batching vs. one proposal per request", "throughput", last, unbatched, 1)
 	p.AtLeast("throughput, natural batching vs. a timer", "throughput", last, timer, 1)

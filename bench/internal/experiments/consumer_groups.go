@@ -39,11 +39,18 @@ func buildGroups(cfg lab.ExperimentConfig) lab.Experiment {
 	names := []string{"join", "commit", "commit_syncs", "commit_cpu", "throughput", "group_time"}
 	p := &scenario.Plan{Cfg: cfg, E: lab.Experiment{Units: conclusion.UnitsOf(names...),
 		Columns: conclusion.ColumnsOf(names...), DiskNeed: 20 << 30}}
-	members, records, reads, warmup, window := groupMembers, int64(groupRecords), groupReads, 5*time.Second,
-		10*time.Second
+	members := groupMembers
+	records := int64(groupRecords)
+	reads := groupReads
+	warmup := 5 * time.Second
+	window := 10 * time.Second
 	reps := cfg.Once(process.DefaultRepetitions)
 	if cfg.Quick {
-		members, records, reads, warmup, window = 50, 50_000, 1, time.Second, time.Second
+		members = 50
+		records = 50_000
+		reads = 1
+		warmup = time.Second
+		window = time.Second
 	}
 	p.E.Config = map[string]any{"nodes": process.DefaultNodes, "rf": process.DefaultNodes, "fsync": true,
 		"members": members, "commit_clients": groupClients,

@@ -43,7 +43,9 @@ var experiments = map[string]definition{
 func Plan(name string, cfg lab.ExperimentConfig) lab.Experiment {
 	k := experiments[name]
 	e := k.build(cfg)
-	e.Name, e.Question, e.Expectation = name, k.question, k.expectation
+	e.Name = name
+	e.Question = k.question
+	e.Expectation = k.expectation
 	e.Config["quick"], e.Config["seed"] = cfg.Quick, cfg.Seed
 	for _, c := range e.Cells {
 		c.Params[conclusion.ParamBlock] = c.Block

@@ -149,7 +149,9 @@ func prepareFaults(e *lab.Experiment, opt *lab.Options, cfg lab.ExperimentConfig
 		return err
 	}
 	limits := cmp.Or(opt.Disk, limiteddisk.Cloud)
-	noDisks, noNetwork, noKafka := limits.Check(), limitednet.Check(), error(nil)
+	noDisks := limits.Check()
+	noNetwork := limitednet.Check()
+	noKafka := error(nil)
 	if noDisks == nil {
 		opt.Disk, e.Config["disk_slow"] = limits, scenario.SlowDisk(limits).String()
 	}

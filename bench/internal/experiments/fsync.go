@@ -139,8 +139,10 @@ func (p *fsyncPlan) commit() {
 		conclusion.Mib} {
 		name := conclusion.SizeName(size)
 		block := "commit-" + name
-		wal, written, direct, reserved := "commit/wal-"+name, "commit/raw-written-"+name, "commit/raw-direct-"+name,
-			"commit/raw-fallocated-"+name
+		wal := "commit/wal-" + name
+		written := "commit/raw-written-" + name
+		direct := "commit/raw-direct-" + name
+		reserved := "commit/raw-fallocated-" + name
 		p.raw(written, block, cell.Zero, size, 1, reps)
 		p.raw(reserved, block, cell.Fallocate, size, 1, reps)
 		p.raw(direct, block, cell.DirectSync, size, 1, reps)

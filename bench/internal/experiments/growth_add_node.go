@@ -32,7 +32,9 @@ const (
 )
 
 func buildGrowth(cfg lab.ExperimentConfig) lab.Experiment {
-	records, quiet, reps := int64(growthRecords), 20*time.Second, cfg.Once(process.DefaultRepetitions)
+	records := int64(growthRecords)
+	quiet := 20 * time.Second
+	reps := cfg.Once(process.DefaultRepetitions)
 	if cfg.Quick {
 		records, quiet = records/50, time.Second
 	}
@@ -53,7 +55,9 @@ func buildGrowth(cfg lab.ExperimentConfig) lab.Experiment {
 		Probe: -1}
 	spec := fill
 	fill.Records = records
-	spec.Rate, spec.Producers, spec.Spread = growthRate, 1, 1
+	spec.Rate = growthRate
+	spec.Producers = 1
+	spec.Spread = 1
 	p.Add(lab.Cell{Arm: "join", Block: "join", Repetitions: reps, NeedsDyno: true,
 		Params: map[string]string{"load": scenario.Shape{Rate: growthRate}.Word(), "verified": "all-read-back"},
 		Measure: func(ctx context.Context, b *lab.CellEnv) error {

@@ -114,7 +114,9 @@ func buildDisk(cfg lab.ExperimentConfig) lab.Experiment {
 		Settings: smallCache},
 		Warmup: 2 * time.Second, Window: diskWindow(cfg), Backlog: diskWindow(cfg) / 2, WarmupKafka: 10 * time.Second}
 	if cfg.Quick {
-		d.Partitions, d.BudgetBytes, d.WALSegmentBytes = 16, 16*conclusion.Mib, 2*conclusion.Mib
+		d.Partitions = 16
+		d.BudgetBytes = 16 * conclusion.Mib
+		d.WALSegmentBytes = 2 * conclusion.Mib
 		d.Warmup, d.WarmupKafka = time.Second, 0
 	}
 	p.E.Config = map[string]any{"fsync": true, "acks": "all", "compression": "none", "linger_ms": 5, "producers": 1,
@@ -139,7 +141,9 @@ func buildDisk(cfg lab.ExperimentConfig) lab.Experiment {
 		// Each offload syncs the index of every partition. This budget causes twice the default's offloads, and a
 		// window covers the time from one offload to the next.
 		if many := sorting; !cfg.Quick {
-			many.Partitions, many.BudgetBytes, many.Window = scenario.ManyPartitions, 2*gib, d.Window*3/2
+			many.Partitions = scenario.ManyPartitions
+			many.BudgetBytes = 2 * gib
+			many.Window = d.Window * 3 / 2
 			p.ingest("partitions", many, 75)
 		}
 	}

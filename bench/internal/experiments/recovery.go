@@ -45,9 +45,13 @@ var recoveryMeans = map[string]any{
 }
 
 func buildRecovery(cfg lab.ExperimentConfig) lab.Experiment {
-	kills, many, fill := recoveryKills, scenario.ManyPartitions, int64(128*conclusion.Kib)
+	kills := recoveryKills
+	many := scenario.ManyPartitions
+	fill := int64(128 * conclusion.Kib)
 	if cfg.Quick {
-		kills, many, fill = 2, many/10, 4*conclusion.Kib
+		kills = 2
+		many = many / 10
+		fill = 4 * conclusion.Kib
 	}
 	headline, plain := cfg.Once(process.DefaultRepetitions), cfg.Once(conclusion.PlainReps)
 	p := &scenario.Plan{Cfg: cfg, E: lab.Experiment{DiskNeed: 4 << 30, Units: conclusion.UnitsOf(
@@ -90,7 +94,9 @@ func addOutage(p *scenario.Plan, name, signal string, reps, partitions int, rate
 		Probe: -1}
 	spec := before
 	before.Records = fill
-	spec.Rate, spec.Producers, spec.Spread = rate, 1, 1
+	spec.Rate = rate
+	spec.Producers = 1
+	spec.Spread = 1
 	p.Add(lab.Cell{Arm: name, Block: name, Repetitions: reps, NeedsDyno: true,
 		Params: map[string]string{"signal": signal, "partitions": strconv.Itoa(partitions),
 			"load":           scenario.Shape{Rate: rate}.Word(),

@@ -104,7 +104,9 @@ func rwlockAnswer(run *record.Run) (string, []record.Factor) {
 	factors := scenario.Ladder(run, rwlockLadder, rwlockClaim)
 	var lines []string
 	if len(factors) == len(rwlockLadder) {
-		wait, lock, all := factors[0], factors[1], factors[2]
+		wait := factors[0]
+		lock := factors[1]
+		all := factors[2]
 		lines = []string{claimText(run, all), changeText(run, "removing the 100 ms commit window", wait),
 			changeText(run, "then removing the read lock", lock),
 			fmt.Sprintf("the window explains %.0f %% of the claim, and the read lock %.0f %%",

@@ -92,7 +92,9 @@ func (p *sustainedPlan) shortLoad(setup scenario.Setup, list ...scenario.Client)
 	s := p.load(setup, time.Minute, list...)
 	s.Reread = 100 * time.Millisecond
 	if !p.Cfg.Quick {
-		s.SteadyMin, s.Last, s.RawBytes = 40*time.Second, 10*time.Second, gib/4
+		s.SteadyMin = 40 * time.Second
+		s.Last = 10 * time.Second
+		s.RawBytes = gib / 4
 		s.Reread, s.FixedRate = 8*time.Second, 12*time.Second
 	}
 	return s
@@ -102,7 +104,9 @@ func (p *sustainedPlan) shortLoad(setup scenario.Setup, list ...scenario.Client)
 func (p *sustainedPlan) quota() {
 	const limit, rate = 10e6, 10_000 // the quota in bytes/s, and the second user's records/s
 	setup := eightPartitions(1)
-	setup.Secure, setup.BudgetBytes, setup.SegmentBytes = true, gib/4, 32*conclusion.Mib
+	setup.Secure = true
+	setup.BudgetBytes = gib / 4
+	setup.SegmentBytes = 32 * conclusion.Mib
 	s := p.shortLoad(setup, usualClient)
 	s.Duration = 0
 	c := p.add("quota", "secure", s, 2*gib, func(ctx context.Context, b *lab.CellEnv) error {

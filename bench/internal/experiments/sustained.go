@@ -138,7 +138,9 @@ func (p *sustainedPlan) load(setup scenario.Setup, duration time.Duration, list 
 		WarmupDyno: 3 * time.Second, WarmupKafka: 30 * time.Second, Trial: 4 * time.Second, KafkaRounds: 3,
 		FixedRate: 30 * time.Second, RawBytes: gib}}
 	if p.Cfg.Quick {
-		s.Partitions, s.BudgetBytes, s.SegmentBytes = min(s.Partitions, 16), 16*conclusion.Mib, 2*conclusion.Mib
+		s.Partitions = min(s.Partitions, 16)
+		s.BudgetBytes = 16 * conclusion.Mib
+		s.SegmentBytes = 2 * conclusion.Mib
 		s.Clients = list[max(0, len(list)-2):]
 		s.Timing = scenario.Timing{Duration: 5 * time.Second, SteadyMin: 2 * time.Second, First: time.Second,
 			Last: 2 * time.Second, WarmupDyno: 200 * time.Millisecond, WarmupKafka: time.Second,

@@ -60,7 +60,9 @@ func (p *sustainedPlan) halfLoad() {
 	base := dyno
 	base.Binary = p.Cfg.BaseDyno
 	reference := p.add(row, "base-rate", base, 0, base.Saturate)
-	reference.Set, reference.First, reference.Repetitions = systemBase, true, 1
+	reference.Set = systemBase
+	reference.First = true
+	reference.Repetitions = 1
 	for i, s := range []scenario.Sustained{dyno, base} {
 		c := p.add(row, []string{"dyno", systemBase}[i], s, 0, func(ctx context.Context, b *lab.CellEnv) error {
 			return s.HalfLoad(ctx, b, row+"/base-rate")

@@ -78,7 +78,9 @@ func transportArgs(dir, transport string, secure bool) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	ca, node, until := filepath.Join(dir, "ca"), filepath.Join(dir, "node"), time.Now().Add(24*time.Hour)
+	ca := filepath.Join(dir, "ca")
+	node := filepath.Join(dir, "node")
+	until := time.Now().Add(24 * time.Hour)
 	authority := tlsconn.NewAuthority("nodes", until)
 	err = errors.Join(authority.Write(ca), authority.Issue(pkix.Name{CommonName: "node"}, until).Write(node))
 	if err != nil {

@@ -39,7 +39,9 @@ func buildKafka(cfg lab.ExperimentConfig) lab.Experiment {
 		clients    int
 	}{{"pipelined", "pipelined", 0}, {"closed", "64 clients with one record each", process.DefaultClients}} {
 		s := scenario.Shape{SizeBytes: conclusion.Kib, Partitions: process.DefaultPartitions, Clients: load.clients}
-		dyno, shipped, always := load.name+"/dyno", load.name+"/kafka-default", load.name+"/kafka-always"
+		dyno := load.name + "/dyno"
+		shipped := load.name + "/kafka-default"
+		always := load.name + "/kafka-always"
 		p.Dyno(dyno, load.name, s, p.Headline(), nil)
 		s.Warmup = warmup
 		p.Peer("kafka", shipped, load.name, "flush", "default", s, p.Headline())

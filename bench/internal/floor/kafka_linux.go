@@ -89,10 +89,12 @@ func (n *node) handle(c *client, frame []byte) (err error) {
 	}
 	switch q := request.(type) {
 	case *kmsg.ProduceRequest:
-		if r.response, err = n.produce(q); q.Acks == 0 {
+		r.response, err = n.produce(q)
+		if q.Acks == 0 {
 			return err
 		}
-		if r.synced = n.appended; q.Acks < 0 {
+		r.synced = n.appended
+		if q.Acks < 0 {
 			r.committed = n.appended
 		}
 	case *kmsg.FetchRequest:

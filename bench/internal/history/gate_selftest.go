@@ -81,7 +81,10 @@ func RunTrials(ctx context.Context, opt lab.Options, cfg compare.Comparison, roo
 	for _, l := range lines {
 		known[l.Seed] = l.Verdict
 	}
-	cfg.Base, cfg.Seed, cfg.Attribute, cfg.Anyway = cmp.Or(cfg.Head, "HEAD"), 0, compare.AttributeNever, true
+	cfg.Base = cmp.Or(cfg.Head, "HEAD")
+	cfg.Seed = 0
+	cfg.Attribute = compare.AttributeNever
+	cfg.Anyway = true
 	cfg.Limits.SetDefaults()
 	opt.SetDefaults()
 	cfg.Begun = func(v *conclusion.Verdict) error {
@@ -221,7 +224,9 @@ func CountTrials(lines []TrialLine) (counts []*TrialCount) {
 func WriteTrials(w io.Writer, lines []TrialLine) error {
 	alike := slices.Clone(lines)
 	for i := range alike {
-		alike[i].Work, alike[i].StealMax, alike[i].Fingerprint = "", 0, ""
+		alike[i].Work = ""
+		alike[i].StealMax = 0
+		alike[i].Fingerprint = ""
 	}
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	const kind, verdicts = "check\tdecided by\tplanted fault",

@@ -206,7 +206,9 @@ func simulate(ctx context.Context, w io.Writer, rule gate.Rule, worse float64, c
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintf(t, "worse\tby\tPASS\tFAIL\tINCONCLUSIVE\tchance of FAIL, 95 %%\tblocks, mean\n")
 	for i, m := range append([]gate.Metric{{Name: "nothing"}}, rule.Metrics...) {
-		by, verdicts, sum := worse, map[gate.Verdict]int{}, 0
+		by := worse
+		verdicts := map[gate.Verdict]int{}
+		sum := 0
 		if i == 0 {
 			by = 0
 		}

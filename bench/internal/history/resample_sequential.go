@@ -110,7 +110,9 @@ func (b *trialBlock) replayed(number int, s gate.Slot, swap bool, times map[stri
 	out.Seconds = b.Sequential.Seconds
 	for i, from := range places {
 		run, tail := &out.Runs[i], b.Sequential.Tails[from]
-		run.Responses, run.LongestMS, run.Lagged = tail.Responses, tail.LongestMS, tail.Lagged
+		run.Responses = tail.Responses
+		run.LongestMS = tail.LongestMS
+		run.Lagged = tail.Lagged
 	}
 	return out
 }

@@ -87,7 +87,10 @@ func RunSteady(ctx context.Context, raw json.RawMessage, s *cell.Session) (any, 
 	acks, done := make(chan Ack, steadyPendingMax), make(chan struct{})
 	var progress atomic.Value // loadgen.Progress
 	progress.Store(loadgen.Progress{})
-	cfg.Duration, cfg.RetryEvery, cfg.BufferedBytesMax, cfg.ProbeDuration = steadyMax, SteadyRetry, SteadyBuffer, -1
+	cfg.Duration = steadyMax
+	cfg.RetryEvery = SteadyRetry
+	cfg.BufferedBytesMax = SteadyBuffer
+	cfg.ProbeDuration = -1
 	if spec.RequestTimeout > 0 {
 		cfg.ProducerOpts = func() []kgo.Opt {
 			return requestTimeoutOpts(spec.RequestTimeout, (&net.Dialer{Timeout: spec.RequestTimeout}).DialContext)

@@ -127,7 +127,9 @@ func Open(ctx context.Context, opt *Options, need int64, steps int) (_ *Lab, err
 	if l.Work, err = NewWorkDir(opt.Data); err != nil {
 		return nil, err
 	}
-	l.Disks.limits, l.Disks.keeper, l.Work.disks = opt.Disk, opt.Child, &l.Disks
+	l.Disks.limits = opt.Disk
+	l.Disks.keeper = opt.Child
+	l.Work.disks = &l.Disks
 	if err := record.Sweep(opt.Results); err != nil {
 		return nil, err
 	}

@@ -38,7 +38,9 @@ func judgeLong(run *record.Run, g conclusion.Goal, quick bool) record.Target {
 	}
 	t := conclusion.Settle(run, g)
 	if own {
-		t.Against, t.Ratio, t.Value = t.Arm, t.Value, 0
+		t.Against = t.Arm
+		t.Ratio = t.Value
+		t.Value = 0
 	}
 	switch {
 	case t.Repetitions == 0:

@@ -93,7 +93,11 @@ func (t *Trial) prepare(ctx context.Context, c *process.Cluster, m *TrialResult)
 // Preload is like Generate, but writes the given number of records as fast as the cluster accepts them.
 func (t *Trial) Preload(ctx context.Context, c *process.Cluster, spec LoadSpec, records int64,
 	onReport func(*Sample) error) *Generator {
-	spec.Rate, spec.ClosedLoop, spec.Warmup, spec.Window, spec.Records = 0, 0, 0, 0, records
+	spec.Rate = 0
+	spec.ClosedLoop = 0
+	spec.Warmup = 0
+	spec.Window = 0
+	spec.Records = records
 	spec.Out, spec.UntilSteady = "", false
 	return t.Generate(ctx, c, spec, sampleNothing, onReport)
 }

@@ -429,7 +429,9 @@ func (all scripts) RoundTrip(r *http.Request) (*http.Response, error) {
 // Scripted returns a cluster whose nodes serve the given admin pages. All nodes have the pid of the test.
 func Scripted(t *testing.T, pages ...map[string][]string) (*process.Cluster, []*script, *http.Client) {
 	t.Helper()
-	c, list, byAddress := &process.Cluster{Restarted: make([]*proc.Process, len(pages))}, []*script{}, scripts{}
+	c := &process.Cluster{Restarted: make([]*proc.Process, len(pages))}
+	list := []*script{}
+	byAddress := scripts{}
 	for i, p := range pages {
 		n := process.Node{ID: i + 1, PID: os.Getpid(), Admin: fmt.Sprintf("node-%d", i+1)}
 		list = append(list, &script{pages: p, Asked: map[string]int{}})

@@ -157,7 +157,8 @@ func Sweep() (err error) {
 			continue
 		}
 		c, lockErr := lockClaim(device)
-		if err = errors.Join(err, lockErr); c != nil {
+		err = errors.Join(err, lockErr)
+		if c != nil {
 			err = errors.Join(err, c.release(sweepTimeout), c.file.Close())
 		}
 	}

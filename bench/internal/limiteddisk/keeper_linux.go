@@ -44,7 +44,9 @@ func Keep(in io.Reader, out io.Writer) error {
 	if err := messages.Decode(&a); err != nil {
 		return fmt.Errorf("read the keeper's assignment: %w", err)
 	}
-	c, q, answer := &claim{a.Device, os.NewFile(claimFD, "claim")}, &queue{}, ""
+	c := &claim{a.Device, os.NewFile(claimFD, "claim")}
+	q := &queue{}
+	answer := ""
 	if a.Queue {
 		_ = unix.Setpriority(unix.PRIO_PGRP, 0, keeperNice) // The queue also works at the normal priority.
 		if err := serveQueue(c.mountPoint(), os.NewFile(imageFD, "image"), q); err != nil {

@@ -80,15 +80,20 @@ func (l *Limits) setFigure(part string) (kind string, err error) {
 	switch unit := m[2]; {
 	case byteUnits[unit] > 0:
 		n *= byteUnits[unit]
-		kind, inRange, want = "the bandwidth", n >= 1e5 && n <= 1e11, "0.1MB/s to 100GB/s"
+		kind = "the bandwidth"
+		inRange = n >= 1e5 && n <= 1e11
+		want = "0.1MB/s to 100GB/s"
 		l.BytesPerSecond = int64(n + 0.5)
 	case strings.EqualFold(unit, "iops"):
 		l.IOPS = int64(n)
-		kind, inRange, want = "the operation rate", n >= 10 && n <= 1e7 && n == float64(l.IOPS),
-			"a whole number from 10iops to 10000000iops"
+		kind = "the operation rate"
+		inRange = n >= 10 && n <= 1e7 && n == float64(l.IOPS)
+		want = "a whole number from 10iops to 10000000iops"
 	case timeUnits[unit] > 0:
 		n *= timeUnits[unit]
-		kind, inRange, want = "the latency", n <= 1e9, "at most 1s"
+		kind = "the latency"
+		inRange = n <= 1e9
+		want = "at most 1s"
 		l.Latency = time.Duration(n + 0.5)
 	default:
 		return "", fmt.Errorf("%q has an unknown unit: %s", part, syntax)

@@ -25,7 +25,9 @@ type queue struct {
 func (q *queue) set(l Limits) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.limits, q.bytesUntil, q.opsUntil = l, 0, 0
+	q.limits = l
+	q.bytesUntil = 0
+	q.opsUntil = 0
 }
 
 // admit returns how long an operation of the given size takes if it arrives at the time now.

@@ -29,7 +29,9 @@ type queuedImage struct {
 
 // serveQueue mounts a FUSE file system with the file fuseFile at dir, and serves it in the background.
 func serveQueue(dir string, image *os.File, q *queue) error {
-	file, root, forever := &queuedImage{image: image, queue: q, begun: time.Now()}, &fs.Inode{}, 1000*time.Hour
+	file := &queuedImage{image: image, queue: q, begun: time.Now()}
+	root := &fs.Inode{}
+	forever := 1000 * time.Hour
 	_, err := fs.Mount(dir, root, &fs.Options{AttrTimeout: &forever,
 		MountOptions: fuse.MountOptions{FsName: fuseSource, DirectMountStrict: true, DisableXAttrs: true,
 			MaxWrite: operationBytesMax, MaxBackground: queueDepth, ExtraCapabilities: fuse.CAP_ASYNC_DIO},

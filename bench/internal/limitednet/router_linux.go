@@ -117,7 +117,8 @@ func (r *router) deliver() (next time.Duration) {
 		for ; len(route) > 0 && route[0].arrival <= now; route = route[1:] {
 			_, _ = unix.Write(r.devices[i%len(r.devices)], route[0].data) // A packet that the host refuses is lost.
 		}
-		if r.routes[i] = route; len(route) > 0 {
+		r.routes[i] = route
+		if len(route) > 0 {
 			next = min(next, route[0].arrival)
 		}
 	}

@@ -26,9 +26,13 @@ func NewContainer(bytes int64) (*Container, error) {
 		return nil, fmt.Errorf("create a memory cgroup: %w", err)
 	}
 	c, limit := &Container{dir}, strconv.FormatInt(bytes, 10)
-	limitFile, swapFile, swapLimit := "memory.max", "memory.swap.max", "0"
+	limitFile := "memory.max"
+	swapFile := "memory.swap.max"
+	swapLimit := "0"
 	if version1 {
-		limitFile, swapFile, swapLimit = "memory.limit_in_bytes", "memory.memsw.limit_in_bytes", limit
+		limitFile = "memory.limit_in_bytes"
+		swapFile = "memory.memsw.limit_in_bytes"
+		swapLimit = limit
 	}
 	if err := c.set(limitFile, limit); err != nil {
 		return nil, errors.Join(fmt.Errorf("limit the memory of a cgroup: %w", err), c.Close())

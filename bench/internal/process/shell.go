@@ -61,7 +61,9 @@ type Family struct {
 // once the shell has exited. The caller must call Stop. Error: ErrStart.
 func (s Shell) Start(onExit func()) (*Family, error) {
 	cmd := exec.Command("sh", append([]string{"-c", launcher, s.Log, s.Script, "sh"}, s.Args...)...)
-	cmd.Dir, cmd.Env, cmd.SysProcAttr = s.Dir, s.Env, &syscall.SysProcAttr{Setsid: true}
+	cmd.Dir = s.Dir
+	cmd.Env = s.Env
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	watchdog, err := cmd.StdinPipe()
 	if err == nil {
 		err = cmd.Start()

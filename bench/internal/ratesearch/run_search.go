@@ -195,7 +195,8 @@ func Run(ctx context.Context, opt lab.Options, cfg Config) (_ *record.Run, err e
 	if err != nil {
 		return nil, fmt.Errorf("%w: %v", process.ErrUsage, err)
 	}
-	if cfg.Search = plan.Config(); opt.CheckOnly {
+	cfg.Search = plan.Config()
+	if opt.CheckOnly {
 		return nil, nil
 	}
 	if len(cfg.Brokers) == 0 {
@@ -217,7 +218,8 @@ func Run(ctx context.Context, opt lab.Options, cfg Config) (_ *record.Run, err e
 	defer func() { err = errors.Join(err, s.Close()) }()
 	s.topics = topics{cfg: &cfg, lab: s.Lab, ids: map[string]string{}}
 	err = s.All(ctx, s.turns)
-	if s.topics.close(ctx); err != nil {
+	s.topics.close(ctx)
+	if err != nil {
 		return nil, err
 	}
 	return s.publish()
@@ -294,7 +296,10 @@ func (s *search) measure(ctx context.Context, b *lab.CellEnv, t maxrate.Trial) e
 		s.Load = Embedded(b, s.cfg.Nodes)
 	}
 	made, err := s.Try(ctx, t)
-	b.Rep.Status, b.Rep.Problem, b.Rep.Values, b.Phase = made.Rep.Status, made.Rep.Problem, made.Rep.Values, made.why
+	b.Rep.Status = made.Rep.Status
+	b.Rep.Problem = made.Rep.Problem
+	b.Rep.Values = made.Rep.Values
+	b.Phase = made.why
 	b.Observed = s.topics.unsavedIDs()
 	return err
 }

@@ -47,7 +47,8 @@ func (t *topics) open(ctx context.Context, spec *lab.LoadSpec) error {
 	if err != nil {
 		return err
 	}
-	if t.first = t.cluster.EndOffsets(ctx, t.names...); !t.cfg.Create {
+	t.first = t.cluster.EndOffsets(ctx, t.names...)
+	if !t.cfg.Create {
 		return nil
 	}
 	found, err := t.cluster.ListTopics(ctx, t.names...)

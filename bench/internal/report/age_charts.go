@@ -61,7 +61,8 @@ func ageCharts(run *record.Run) (charts []chart) {
 				plot.Rules = append(plot.Rules, draw.Rule{At: limit / c.perUnit, Label: "limit of " + style.Name})
 			}
 		}
-		if plot.Fit("minutes", draw.Linear, c.unit, c.scale); len(plot.Series) > 0 {
+		plot.Fit("minutes", draw.Linear, c.unit, c.scale)
+		if len(plot.Series) > 0 {
 			plot.Text = strings.Join(words, " ")
 			charts = append(charts, chart{c.name, plot})
 		}

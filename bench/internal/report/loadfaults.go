@@ -28,7 +28,9 @@ func (l *loadDir) faults() section {
 		return whole(*n)
 	}
 	for i, f := range l.Detail.Faults {
-		name, result, recovery := fmt.Sprint("fault ", i+1), "succeeded", timeCell(f.Recovery, conclusion.Seconds)
+		name := fmt.Sprint("fault ", i+1)
+		result := "succeeded"
+		recovery := timeCell(f.Recovery, conclusion.Seconds)
 		switch {
 		case !f.Ran:
 			result = "did not run"

@@ -107,7 +107,8 @@ func loadTimeline(loads []*loadDir) *draw.Timeline {
 		if index == 0 && len(loads) == 1 {
 			plot.Series = append(plot.Series, loads[0].requestedRate(end)...)
 		}
-		if plot.Fit("", nil, panel.label, panel.scale); len(plot.Series) > 0 {
+		plot.Fit("", nil, panel.label, panel.scale)
+		if len(plot.Series) > 0 {
 			t.Panels = append(t.Panels, plot)
 		}
 	}

@@ -203,7 +203,8 @@ func (s *section) rates(seconds []second, offered float64) {
 func (s *section) backpressure(seconds []second) {
 	line, total := draw.Series{Name: "no free buffer", Hue: 1}, int64(0)
 	for i := range seconds {
-		if total += seconds[i].Backpressure; seconds[i].duration() <= sliverMax {
+		total += seconds[i].Backpressure
+		if seconds[i].duration() <= sliverMax {
 			continue
 		}
 		line.Points = append(line.Points, draw.Point{X: seconds[i].middle(), Y: float64(seconds[i].Backpressure)})

@@ -35,7 +35,9 @@ func percentiles(plot *draw.Plot, series draw.Series, records int64,
 		plot.X = percentileAxis(decades)
 	}
 	line, marks := series, series
-	line.Name, line.Line, marks.Dots = "", true, true
+	line.Name = ""
+	line.Line = true
+	marks.Dots = true
 	for d := 0.0; d <= end; d += spectrumStep {
 		line.Points = append(line.Points, draw.Point{X: d, Y: max(at(d), spectrumMin)})
 	}

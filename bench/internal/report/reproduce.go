@@ -193,7 +193,9 @@ func repeatSearch(run *record.Run) string {
 }
 
 func factRows(env *record.Environment) [][2]string {
-	f, g, pr := &env.Facts, &env.Go, &env.Probes
+	f := &env.Facts
+	g := &env.Go
+	pr := &env.Probes
 	return slices.DeleteFunc([][2]string{
 		{"fingerprint", env.Fingerprint}, {"kernel", f.Kernel}, {"CPU", f.CPU}, {"cores", fmt.Sprint(f.Cores)},
 		{"memory", fmt.Sprintf("%d MiB", f.MemoryMiB)}, {"virtual machine", fmt.Sprint(f.Virtual)},

@@ -125,7 +125,10 @@ const visitTime = 3 * time.Second
 // has new transactional ids and a topic of its own, which the caller must delete.
 func (a Age) visit(n int) (s lab.LoadSpec, temporary bool) {
 	s = a.spec("visited", 6, 200, smallRecordBytes)
-	s.Window, s.Producers, s.Spread, s.Shape.Groups = visitTime, 8, 1, 1
+	s.Window = visitTime
+	s.Producers = 8
+	s.Spread = 1
+	s.Shape.Groups = 1
 	if temporary = n%2 == 1; temporary {
 		s.Topic, s.CommitEvery = fmt.Sprint("temporary-", n), time.Second
 	}

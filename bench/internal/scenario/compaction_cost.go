@@ -85,7 +85,8 @@ func (c *table) clean(ctx context.Context, phase string, from int, wanted func(i
 	}
 	before, known := machine.DiskWritten(c.trial.Dir)
 	use, err := allocatedBytes(c.trial.Dir)
-	if c.peak = use; err == nil {
+	c.peak = use
+	if err == nil {
 		err = c.setLag(ctx, c.lag.Milliseconds())
 	}
 	if err == nil {
@@ -95,7 +96,8 @@ func (c *table) clean(ctx context.Context, phase string, from int, wanted func(i
 		err = errors.Join(c.watch(ctx, c.lag/2+erasePause), machine.SyncFS(c.trial.Dir))
 	}
 	after, _ := machine.DiskWritten(c.trial.Dir)
-	if written = int64(after - before); !known {
+	written = int64(after - before)
+	if !known {
 		written = -1
 	}
 	return written, c.peak - use, err
@@ -136,12 +138,14 @@ func (c *table) update(ctx context.Context, phase string, from int, wanted func(
 		_, _ = random.Read(r.Value) // never fails
 		last.key = key
 		c.producer.Produce(ctx, r, func(r *kgo.Record, err error) {
-			if offset.Store(r.Offset); err != nil {
+			offset.Store(r.Offset)
+			if err != nil {
 				failure.Store(&err)
 			}
 		})
 	}
-	if err = c.producer.Flush(ctx); failure.Load() != nil {
+	err = c.producer.Flush(ctx)
+	if failure.Load() != nil {
 		err = fmt.Errorf("cannot write the table: %w", *failure.Load())
 	}
 	last.offset = offset.Load()
@@ -187,7 +191,8 @@ func (c *table) firstFrom(ctx context.Context, offset int64) (int64, error) {
 func (c *table) watch(ctx context.Context, d time.Duration) error {
 	for end := time.Now().Add(d); time.Now().Before(end); {
 		use, err := allocatedBytes(c.trial.Dir)
-		if c.peak = max(c.peak, use); err == nil {
+		c.peak = max(c.peak, use)
+		if err == nil {
 			err = proc.Sleep(ctx, 200*time.Millisecond)
 		}
 		if err != nil {

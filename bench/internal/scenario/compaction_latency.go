@@ -28,7 +28,8 @@ func (s Sustained) Updates(ctx context.Context, b *lab.CellEnv, reference string
 			rate = math.Ceil(sustained / 4)
 			return err
 		})
-		if b.Rep.Status, b.Rep.Problem = first.Rep.Status, first.Rep.Problem; err != nil || b.Rep.Status != record.OK {
+		b.Rep.Status, b.Rep.Problem = first.Rep.Status, first.Rep.Problem
+		if err != nil || b.Rep.Status != record.OK {
 			return err
 		}
 		b.Observe("sustained-rate", fmt.Sprintf("%.0f records/s; %s", 4*rate, first.Observed[ObservedSteady]))
@@ -43,7 +44,9 @@ func (s Sustained) update(ctx context.Context, t *testbed, rate float64) error {
 	client := s.Clients[0]
 	client.Buffered = 0
 	spec := t.spec(process.LoadTopic, client, s.Duration)
-	spec.Rate, spec.Warmup, spec.Unverified = rate, s.Duration/10, !s.Compacted
+	spec.Rate = rate
+	spec.Warmup = s.Duration / 10
+	spec.Unverified = !s.Compacted
 	g := t.start(ctx, "update the keys", spec)
 	defer g.Close()
 	var peak int64

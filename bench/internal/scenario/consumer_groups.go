@@ -205,7 +205,9 @@ func Join(ctx context.Context, b *lab.CellEnv, members int, consumerProtocol boo
 // runClassic runs a member that uses the classic protocol. The group leader assigns one partition to each member.
 func (m *member) runClassic(ctx context.Context, all *joinTracker) error {
 	join := kmsg.NewPtrJoinGroupRequest()
-	join.Version, join.Group, join.ProtocolType = 7, groupName, "consumer"
+	join.Version = 7
+	join.Group = groupName
+	join.ProtocolType = "consumer"
 	join.SessionTimeoutMillis, join.RebalanceTimeoutMillis = int32(groupSession.Milliseconds()),
 		int32(groupSession.Milliseconds())
 	said := kmsg.ConsumerMemberMetadata{Topics: []string{process.LoadTopic}}
@@ -224,7 +226,10 @@ func (m *member) runClassic(ctx context.Context, all *joinTracker) error {
 			return err
 		}
 		sync := kmsg.NewPtrSyncGroupRequest()
-		sync.Version, sync.Group, sync.MemberID, sync.Generation = 4, groupName, r.MemberID, r.Generation
+		sync.Version = 4
+		sync.Group = groupName
+		sync.MemberID = r.MemberID
+		sync.Generation = r.Generation
 		for i, o := range r.Members {
 			part := kmsg.ConsumerMemberAssignment{Topics: []kmsg.ConsumerMemberAssignmentTopic{
 				{Topic: process.LoadTopic, Partitions: []int32{int32(i)}},
@@ -262,7 +267,10 @@ func (m *member) heartbeat(ctx context.Context, r *kmsg.JoinGroupResponse, all *
 		case <-tick.C:
 		}
 		beat := kmsg.NewPtrHeartbeatRequest()
-		beat.Version, beat.Group, beat.MemberID, beat.Generation = 3, groupName, r.MemberID, r.Generation
+		beat.Version = 3
+		beat.Group = groupName
+		beat.MemberID = r.MemberID
+		beat.Generation = r.Generation
 		resp, err := m.roundTrip(beat)
 		if err != nil {
 			return false, err
@@ -386,7 +394,9 @@ func commitLoop(ctx context.Context, bootstrap, group string, done *atomic.Int64
 	defer m.Close()
 	for offset := int64(0); ctx.Err() == nil; {
 		req := kmsg.NewPtrOffsetCommitRequest()
-		req.Version, req.Group, req.Generation = 8, group, -1
+		req.Version = 8
+		req.Group = group
+		req.Generation = -1
 		p := kmsg.NewOffsetCommitRequestTopicPartition()
 		p.Offset = offset
 		req.Topics = []kmsg.OffsetCommitRequestTopic{{Topic: process.LoadTopic,

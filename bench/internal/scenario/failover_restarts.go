@@ -180,7 +180,9 @@ func (o *Outage) Judge(rep *record.Repetition, res *lab.LoadResult) {
 	o.Found["errors"] = float64(res.Report.Failed + res.Report.Unknown)
 	rep.Values = o.Found
 	taken := *res
-	taken.Report.Failed, taken.Report.Unknown, taken.Detail.Unsent = 0, 0, 0
+	taken.Report.Failed = 0
+	taken.Report.Unknown = 0
+	taken.Detail.Unsent = 0
 	if status, problem := lab.JudgeLoad(&taken); status == record.Failed || rep.Status == record.OK {
 		rep.Status, rep.Problem = status, problem
 	}

@@ -100,7 +100,8 @@ func (r *faultRun) run(ctx context.Context, b *lab.CellEnv) error {
 		unacked := int(res.Report.Failed + res.Report.Unknown + res.Detail.Unsent)
 		b.Rep.Series = map[string][]float64{conclusion.SeriesP99: r.times.figures(r.Line, unacked, r.Found)}
 	}
-	if r.Judge(b.Rep, res); b.Rep.Status == record.Failed { // No later error may hide the failure.
+	r.Judge(b.Rep, res)
+	if b.Rep.Status == record.Failed { // No later error may hide the failure.
 		return fmt.Errorf("%w: %s", process.ErrViolation, b.Rep.Problem)
 	}
 	if err := errors.Join(c.died(), r.prober.verify(ctx, c.brokers())); err != nil {

@@ -150,7 +150,9 @@ func (c *faultCluster) checkCaughtUp(ctx context.Context, topic string) error {
 	}
 	ends.Each(func(end kadm.ListedOffset) {
 		p := kmsg.NewFetchRequestTopicPartition()
-		p.Partition, p.FetchOffset, p.PartitionMaxBytes = end.Partition, end.Offset, 1
+		p.Partition = end.Partition
+		p.FetchOffset = end.Offset
+		p.PartitionMaxBytes = 1
 		fetched.Partitions = append(fetched.Partitions, p)
 	})
 	return process.Parallel(faultNodes, func(node int) error {

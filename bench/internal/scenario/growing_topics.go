@@ -33,7 +33,9 @@ func (e Everyday) Paced(ctx context.Context, c *SharedCluster) error {
 		return err
 	}
 	return e.produce(ctx, c, func(spec lab.LoadSpec) (lab.Window, error) {
-		spec.Rate, spec.Warmup, spec.Shape.Consumers = e.Rate, e.Warmup, e.Consumers
+		spec.Rate = e.Rate
+		spec.Warmup = e.Warmup
+		spec.Shape.Consumers = e.Consumers
 		g := c.start(ctx, "fixed rate", spec)
 		res, err := g.Wait()
 		if err != nil {

@@ -63,7 +63,8 @@ func (e Everyday) followTool(ctx context.Context, c *SharedCluster, tool *proc.P
 			return nil, errors.Join(lab.ErrLoadEnded, sampleErr)
 		}
 		s, err := c.sampleTool(ctx, tool)
-		if sampleErr = err; err != nil {
+		sampleErr = err
+		if err != nil {
 			continue // a saturated broker can respond late
 		}
 		s.Elapsed = time.Since(begun)

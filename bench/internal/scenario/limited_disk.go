@@ -111,7 +111,9 @@ func (t *diskbed) metrics(ctx context.Context) (process.Counters, error) {
 // awaitSorted leaves the brokers idle until they have sorted their segments. It does not wait for brokers that do not
 // export the gauge.
 func (t *diskbed) awaitSorted(ctx context.Context) error {
-	least, begun, fell := math.Inf(1), time.Now(), time.Now()
+	least := math.Inf(1)
+	begun := time.Now()
+	fell := time.Now()
 	for {
 		seen, err := t.metrics(ctx)
 		left := seen[metricUnsorted] / float64(t.Nodes)
@@ -178,7 +180,9 @@ func (t *diskbed) paced(ctx context.Context, phase string, client Client, rate f
 
 // note stores the values that every paced load has.
 func (t *diskbed) note(p pacedLoad, rate float64) {
-	v, first, last := t.env.Rep.Values, p.window[0], p.window.Last()
+	v := t.env.Rep.Values
+	first := p.window[0]
+	last := p.window.Last()
 	v["offered"], v["throughput"] = rate, p.Report.MsgsPerS
 	v["response_p50"], v["response_p99"] = float64(p.Report.Response.P50), p.p99()
 	v["cpu_busy"] = machine.BusyShare(first.Machine, last.Machine)

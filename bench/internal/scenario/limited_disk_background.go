@@ -129,7 +129,9 @@ func (t *diskbed) beside(ctx context.Context, w Background, own float64) error {
 		return err
 	}
 	t.note(p, t.rate(besideShare))
-	v, spare, queue := t.env.Rep.Values, t.bandwidth-own, t.env.Lab.Opt.Disk.Queue
+	v := t.env.Rep.Values
+	spare := t.bandwidth - own
+	queue := t.env.Lab.Opt.Disk.Queue
 	v["p99_of_quiet"], v["work_time"] = p.p99()/v["quiet_p99"], seconds*1e9
 	if spare <= 0 {
 		return fmt.Errorf("%w: the producers alone need the whole disk", process.ErrInvalid)

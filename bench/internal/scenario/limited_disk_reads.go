@@ -106,7 +106,9 @@ func (t *diskbed) readCold(ctx context.Context, first, every int, total *coldPas
 	if err != nil {
 		return fmt.Errorf("list the leaders of %s: %w", backlogTopic, err)
 	}
-	from, served, records := map[int32]kgo.Offset{}, map[int32]int64{}, int64(0)
+	from := map[int32]kgo.Offset{}
+	served := map[int32]int64{}
+	records := int64(0)
 	for p := int32(first); int(p) < t.Partitions; p += int32(every) {
 		n := ends[backlogTopic][p].Offset
 		from[p], records = kgo.NewOffset().At(0), records+n

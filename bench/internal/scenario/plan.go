@@ -36,7 +36,9 @@ func NewPlan(cfg lab.ExperimentConfig) *Plan {
 	p := &Plan{Cfg: cfg, reps: process.DefaultRepetitions, Warmup: 2 * time.Second, window: 5 * time.Second,
 		E: lab.Experiment{Units: conclusion.LoadUnits, Columns: clusterColumns}}
 	if cfg.Quick {
-		p.Warmup, p.window, p.probe = 200*time.Millisecond, lab.WindowMin, 200*time.Millisecond
+		p.Warmup = 200 * time.Millisecond
+		p.window = lab.WindowMin
+		p.probe = 200 * time.Millisecond
 	}
 	p.E.DiskNeed = lab.DiskNeed(p.Warmup + p.window)
 	p.E.Config = map[string]any{"fsync": true, "nodes": process.DefaultNodes, "rf": process.DefaultNodes, "acks": "all",

@@ -163,7 +163,9 @@ func (c *powerNodes) load(ctx context.Context, spec *PowerSpec) (*loadgen.Result
 	defer cancel()
 	enough, want := make(chan struct{}), int64(spec.Load.Rate*powerAfter) // closed once enough records are acked
 	var acked atomic.Int64
-	cfg.RetryEvery, cfg.ProbeDuration, cfg.BufferedBytesMax = lab.SteadyRetry, -1, lab.SteadyBuffer
+	cfg.RetryEvery = lab.SteadyRetry
+	cfg.ProbeDuration = -1
+	cfg.BufferedBytesMax = lab.SteadyBuffer
 	cfg.Acked = func(int32, time.Duration) {
 		if acked.Add(1) == want {
 			close(enough)

@@ -53,7 +53,9 @@ type EverydayLoad func(Everyday, context.Context, *SharedCluster) error
 func (e Everyday) Measure(load EverydayLoad) func(context.Context, *lab.CellEnv) error {
 	return func(ctx context.Context, b *lab.CellEnv) error {
 		c := b.Shared.(*SharedCluster)
-		c.env, c.trial.Name, c.Setup = b, b.Name, c.base.Setup
+		c.env = b
+		c.trial.Name = b.Name
+		c.Setup = c.base.Setup
 		err := c.deleteTopic(ctx)
 		if err == nil {
 			err = load(e, ctx, c)

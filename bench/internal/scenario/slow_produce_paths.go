@@ -45,7 +45,11 @@ var slowColumns = conclusion.ColumnsOf(
 // compares the replicas' checksums after each measurement.
 func NewSlowPlan(cfg lab.ExperimentConfig) *Plan {
 	p := NewPlan(cfg)
-	p.window, p.Warmup, p.compare, p.probe, p.reps = lab.WindowMin, SlowWarmup, true, slowProbe, SlowReps
+	p.window = lab.WindowMin
+	p.Warmup = SlowWarmup
+	p.compare = true
+	p.probe = slowProbe
+	p.reps = SlowReps
 	if cfg.Quick {
 		p.Warmup, p.probe = 200*time.Millisecond, 200*time.Millisecond
 	}
@@ -145,8 +149,10 @@ func findDeviation(c variants.Config, nodes int, did map[string]float64) string 
 	if c.Nested { // Each request also appends an entry to the metadata Raft group.
 		perRecord, perRequest = 2*perRecord, 2
 	}
-	polls, entries, requests, syncs := [2]float64{0, 0}, [2]float64{1, math.Inf(1)}, [2]float64{0, 1.1 * perRequest},
-		[2]float64{0, 1.15 * perRecord}
+	polls := [2]float64{0, 0}
+	entries := [2]float64{1, math.Inf(1)}
+	requests := [2]float64{0, 1.1 * perRequest}
+	syncs := [2]float64{0, 1.15 * perRecord}
 	if c.Poll == variants.Poll10ms {
 		rate := float64(nodes) / variants.PollEvery.Seconds()
 		polls = [2]float64{0.8 * rate, 1.1 * rate}

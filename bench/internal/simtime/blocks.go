@@ -110,7 +110,8 @@ func unpaired(list, others []sourceBlock, key func(sourceBlock) string) (rest []
 		counts[key(b)]++
 	}
 	for _, b := range list {
-		if counts[key(b)]--; counts[key(b)] < 0 {
+		counts[key(b)]--
+		if counts[key(b)] < 0 {
 			rest = append(rest, b)
 		}
 	}

@@ -103,7 +103,8 @@ func countedPatterns(packages []string) (patterns []string) {
 	for _, p := range slices.DeleteFunc(slices.Clone(packages), uncounted.MatchString) {
 		pattern := p
 		for dir := p; dir != "." && !mixed[dir]; dir = path.Dir(dir) {
-			if pattern = dir + "/..."; path.Base(path.Dir(dir)) == "vendor" { // no wildcard matches that name
+			pattern = dir + "/..."
+			if path.Base(path.Dir(dir)) == "vendor" { // no wildcard matches that name
 				break
 			}
 		}
@@ -117,7 +118,9 @@ func countedPatterns(packages []string) (patterns []string) {
 func (b *Built) runGo(ctx context.Context, root, command string, flags []string, args ...string) (string, error) {
 	var stdout, stderr bytes.Buffer
 	cmd := exec.CommandContext(ctx, filepath.Join(root, "bin", "go"), slices.Concat([]string{command}, flags, args)...)
-	cmd.Dir, cmd.Stdout, cmd.Stderr = b.tree.Dir(), &stdout, &stderr
+	cmd.Dir = b.tree.Dir()
+	cmd.Stdout = &stdout
+	cmd.Stderr = &stderr
 	cmd.Env = append(build.Environ(), "GOROOT="+root, "GOTOOLCHAIN=local", "GOWORK=off", "GOGC=400", "CGO_ENABLED=0")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) } // with the compilers

@@ -94,7 +94,8 @@ func (c Check) Run(ctx context.Context) (*gate.Report, error) {
 		return nil, fmt.Errorf("%w %s: --metric %s --all lists the workload's metrics", ErrMetric, c.Metric,
 			workloadOf(c.Metric))
 	}
-	if r.Verdict, r.Text = conclude(r.Rows); done < len(list) {
+	r.Verdict, r.Text = conclude(r.Rows)
+	if done < len(list) {
 		r.Notes = append(r.Notes, fmt.Sprintf("%d workloads were skipped after the failure", len(list)-done))
 	} else if len(c.Blocks) > 0 {
 		c.noteUnmeasured(r, list)
@@ -204,7 +205,8 @@ func conclude(rows []gate.Row) (gate.Verdict, string) {
 		if row.Verdict != gate.Unmeasurable {
 			continue
 		}
-		if leftOut = append(leftOut, row.Name); slices.Contains(wire.Scenarios, row.Name) || len(rows) == 1 {
+		leftOut = append(leftOut, row.Name)
+		if slices.Contains(wire.Scenarios, row.Name) || len(rows) == 1 {
 			return gate.Unmeasurable, Describe(&rows[i])
 		}
 	}

@@ -129,7 +129,8 @@ func (w *workload) addSeeds(ctx context.Context, seeds int) error {
 		return err
 	}
 	for _, p := range pairs {
-		if w.noteFailure(p); w.headFailure+w.leftOut != "" {
+		w.noteFailure(p)
+		if w.headFailure+w.leftOut != "" {
 			continue
 		}
 		w.hasRoles = p.base.HasRoles && p.head.HasRoles

@@ -34,7 +34,9 @@ func Attach(cfg *loadgen.Config) error {
 	}
 	cfg.Producers = cmp.Or(cfg.Producers, cfg.Partitions)
 	cfg.Pending = cmp.Or(cfg.Pending, defaultPending(cfg.Workload.Size.Fixed, cfg.Partitions, cfg.Producers))
-	cfg.System, cfg.Spread, cfg.ConnectTimeout = sys, 1, streamsTimeout
+	cfg.System = sys
+	cfg.Spread = 1
+	cfg.ConnectTimeout = streamsTimeout
 	return nil
 }
 
@@ -188,7 +190,9 @@ func (s *sender) acquire(r *kgo.Record, promise func(*kgo.Record, error)) *messa
 	}
 	m := s.free[len(s.free)-1]
 	s.free = s.free[:len(s.free)-1]
-	m.rec, m.promise, m.err = r, promise, nil
+	m.rec = r
+	m.promise = promise
+	m.err = nil
 	return m
 }
 
@@ -197,7 +201,8 @@ func (s *sender) release(msg *nats.Msg) (r *kgo.Record, promise func(*kgo.Record
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	m := s.made[msg]
-	if r, promise = m.rec, m.promise; r != nil {
+	r, promise = m.rec, m.promise
+	if r != nil {
 		m.rec = nil
 		s.free = append(s.free, m)
 	}

@@ -28,7 +28,8 @@ func (c *Client) connect(base *http.Transport) (*http.Client, *session) {
 func (s *session) RoundTrip(req *http.Request) (*http.Response, error) {
 	if s.c.TLS != nil {
 		req = req.Clone(req.Context())
-		if req.URL.Scheme = "https"; s.c.User != "" {
+		req.URL.Scheme = "https"
+		if s.c.User != "" {
 			req.SetBasicAuth(s.c.User, s.c.Password)
 		}
 	}

@@ -115,7 +115,9 @@ func printStatus(w io.Writer, s *engine.ClusterStatus) error {
 		if s.Health != nil {
 			for _, n := range s.Health.Nodes {
 				if n.Node == b.Node {
-					b.State, b.Leads, version = n.State, n.Leads, n.Version
+					b.State = n.State
+					b.Leads = n.Leads
+					version = n.Version
 				}
 				if n.Node == b.Node && n.Disk.FreeBytes >= 0 && n.Disk.SizeBytes > 0 {
 					disk = FormatBytes(n.Disk.FreeBytes) + " of " + FormatBytes(n.Disk.SizeBytes)
@@ -166,7 +168,8 @@ func printDiskUse(w io.Writer, h *engine.Health) {
 		}
 		fmt.Fprintf(w, "%snode %d\t%s\t%d\t%s\t%s\n", header, n.Node, limit, use.OpsPerSecond,
 			FormatBytes(use.UnsortedBytes), cmp.Or(strings.Join(classes, ", "), "nothing"))
-		if header = ""; use.Bottleneck {
+		header = ""
+		if use.Bottleneck {
 			notes += fmt.Sprintf("The disk of node %d was the bottleneck for %d %% of the time.\n", n.Node,
 				use.SaturatedPercent)
 		}
@@ -183,7 +186,9 @@ func printOwners(w io.Writer, h *engine.Health) {
 		if n.Usage == nil {
 			continue
 		}
-		heap, disk, limit := n.Usage.Heap, n.Usage.Disk, ""
+		heap := n.Usage.Heap
+		disk := n.Usage.Disk
+		limit := ""
 		if n.Usage.MemoryLimitBytes > 0 {
 			limit = " of " + FormatBytes(n.Usage.MemoryLimitBytes)
 		}
@@ -231,7 +236,9 @@ func printGossip(w io.Writer, s *engine.ClusterStatus) {
 
 // printPartitions prints all partitions, or only the first partitions that are being moved.
 func printPartitions(w io.Writer, s *engine.ClusterStatus, all bool) error {
-	t, shown, moves := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0), 0, 0
+	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	shown := 0
+	moves := 0
 	policies := map[string]string{}
 	for i := 0; s.Health != nil && i < len(s.Health.Topics); i++ {
 		policies[s.Health.Topics[i].Name] = textfile.PrintableLine(s.Health.Topics[i].CleanupPolicy)

@@ -186,7 +186,8 @@ func (m *manifest) addFile(path, target string, secret bool) error {
 		}
 		at.Volume, m.sources = "secret", append(m.sources, "--from-file="+at.Key+"="+source)
 	default:
-		if m.dataBytes += info.Size(); m.dataBytes > configMapBytesMax {
+		m.dataBytes += info.Size()
+		if m.dataBytes > configMapBytesMax {
 			return fmt.Errorf("with %q, the files of the load exceed the 1 MiB that a ConfigMap holds: "+
 				"use fewer or smaller samples", path)
 		}

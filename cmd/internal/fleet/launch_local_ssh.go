@@ -44,7 +44,8 @@ func SSH(program string, hosts []string) (commands []Command, err error) {
 			return nil, fmt.Errorf("invalid host %q: want HOST, USER@HOST or ssh://USER@HOST:PORT", host)
 		}
 		name := strings.TrimPrefix(host, "ssh://")
-		if seen[name]++; seen[name] > 1 {
+		seen[name]++
+		if seen[name] > 1 {
 			name = fmt.Sprintf("%s#%d", name, seen[name])
 		}
 		commands = append(commands, Command{name, []string{"ssh", "-T", "-o", "BatchMode=yes", "--", host,

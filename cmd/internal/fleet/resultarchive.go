@@ -71,7 +71,8 @@ func compress(dir string, names []string, code int) ([]byte, error) {
 		for err == nil && b.Len() <= archiveBytesMax {
 			_, err = io.CopyN(entry, f, 1<<20)
 		}
-		if _ = f.Close(); err != nil && err != io.EOF {
+		_ = f.Close()
+		if err != nil && err != io.EOF {
 			return nil, err
 		}
 	}

@@ -56,11 +56,14 @@ func (s *ACLs) builders(listing bool) (all []*kadm.ACLBuilder) {
 		} else {
 			b.Operations(s.Operations...)
 		}
-		if b.PrefixUserExcept("Group:"); given {
+		b.PrefixUserExcept("Group:")
+		if given {
 			all = append(all, b.ResourcePatternType(pattern))
 		}
 	}
-	named, unnamed, topicOps := kadm.ACLPatternLiteral, kadm.ACLPatternAny, []kadm.ACLOperation{kadm.OpDescribe}
+	named := kadm.ACLPatternLiteral
+	unnamed := kadm.ACLPatternAny
+	topicOps := []kadm.ACLOperation{kadm.OpDescribe}
 	if s.Prefix {
 		named, unnamed = kadm.ACLPatternPrefixed, kadm.ACLPatternPrefixed
 	} else if listing {
@@ -98,7 +101,8 @@ func (c *Client) RunACLs(ctx context.Context, action string, s *ACLs) (err error
 	defer cancel()
 	acls := []aclInfo{}
 	keep := func(a kadm.DeletedACL) {
-		if err = cmp.Or(err, refusal(a.Err, a.ErrMessage)); a.Err == nil {
+		err = cmp.Or(err, refusal(a.Err, a.ErrMessage))
+		if a.Err == nil {
 			acls = append(acls, aclInfo{a.Principal, a.Host, a.Type, a.Name, a.Pattern, a.Operation, a.Permission})
 		}
 	}
@@ -134,7 +138,8 @@ func (c *Client) RunACLs(ctx context.Context, action string, s *ACLs) (err error
 		err = errors.New("no ACL matches; --prefix and --deny must be as they were when the ACL was added")
 	}
 	if err != nil {
-		if err = fmt.Errorf("failed to %s ACLs: %w", action, err); len(acls) == 0 {
+		err = fmt.Errorf("failed to %s ACLs: %w", action, err)
+		if len(acls) == 0 {
 			return err
 		}
 	}

@@ -50,7 +50,8 @@ func (c *Client) addLag(ctx context.Context, d *groupDetail, committed commits) 
 	partitions.Sorted().Each(func(topic string, partition int32) {
 		start, end, unknown := b.of(topic, partition)
 		p := lagInfo{Topic: topic, Partition: partition, Committed: committed.of(topic, partition), End: end}
-		if err = cmp.Or(err, unknown); unknown == nil {
+		err = cmp.Or(err, unknown)
+		if unknown == nil {
 			p.Lag = new(max(0, *end-*cmp.Or(p.Committed, start)))
 			total += *p.Lag
 		}

@@ -63,7 +63,9 @@ func (c *Client) Produce(ctx context.Context, topic string, in io.Reader, p Prod
 			err = fmt.Errorf("failed to read record %d: %w", n, err)
 			break
 		}
-		r.Topic, r.Partition, r.Headers = topic, p.Partition, append(r.Headers, headers...)
+		r.Topic = topic
+		r.Partition = p.Partition
+		r.Headers = append(r.Headers, headers...)
 		if r.Key == nil && p.Key != "" {
 			r.Key = []byte(p.Key)
 		}

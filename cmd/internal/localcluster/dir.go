@@ -66,7 +66,9 @@ func (c *Config) prepare() (clusterID string, nodes []nodeDir, err error) {
 	c.applyFlags(&common)
 	early := common
 	if c.Secure { // These settings may name the certificates that are created below.
-		early.Listeners, early.AdminTLS, early.PeerTLS = nil, nodeconfig.AdminTLS{}, nodeconfig.TLS{}
+		early.Listeners = nil
+		early.AdminTLS = nodeconfig.AdminTLS{}
+		early.PeerTLS = nodeconfig.TLS{}
 	}
 	if err := early.Validate(); err != nil {
 		return "", nil, err
@@ -198,7 +200,9 @@ func (c *Config) prepareNode(clusterDir string, m Manifest, id int, common nodec
 	for peer := 1; c.Nodes > 1 && peer <= c.Nodes; peer++ { // a single node has no list of peers
 		n.file.Peers = append(n.file.Peers, nodeconfig.Peer{Node: int32(peer), Raft: c.addr(peer, RaftPortOffset)})
 	}
-	n.file.NodeID, n.file.ClusterID, n.file.Data = int32(id), m.ClusterID, data
+	n.file.NodeID = int32(id)
+	n.file.ClusterID = m.ClusterID
+	n.file.Data = data
 	n.file.Kafka, n.file.Raft, n.file.Admin = c.addr(id, 0), c.addr(id, RaftPortOffset), c.addr(id, AdminPortOffset)
 	if m.Secure {
 		secretsOf(clusterDir).apply(&n.file)

@@ -122,7 +122,9 @@ func (c *Config) printAddresses(out io.Writer, list []*child) error {
 		kafka := c.addr(int(f.NodeID), 0)
 		nodes = append(nodes, Node{f.NodeID, k.cmd.Process.Pid, kafka, f.Raft, f.Admin, k.node.config})
 	}
-	bootstrap, login, text := strings.Join(c.bootstrap(), ","), "", ""
+	bootstrap := strings.Join(c.bootstrap(), ",")
+	login := ""
+	text := ""
 	if c.Secure {
 		login, _ = filepath.Abs(filepath.Join(c.Dir, ClientProperties)) // has succeeded for c.Dir
 		text = "log in with: --command-config " + login + "\n"

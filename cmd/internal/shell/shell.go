@@ -178,7 +178,8 @@ func readEnd(r io.Reader, tooMuch func()) string {
 		n, err := r.Read(buffer)
 		last = append(last, buffer[max(0, n-keptBytes):n]...)
 		last = last[max(0, len(last)-keptBytes):]
-		if total += n; total > outputMax {
+		total += n
+		if total > outputMax {
 			tooMuch()
 		} else if err == nil {
 			continue

@@ -138,7 +138,8 @@ func (t *tap) inspect(body []byte) {
 	if !known {
 		return
 	}
-	if response.SetVersion(r.version); response.IsFlexible() {
+	response.SetVersion(r.version)
+	if response.IsFlexible() {
 		kmsg.SkipTags(&b)
 	}
 	if decoder.UnsafeReadFrom(b.Src) == nil {

@@ -247,7 +247,8 @@ func describePage(ctx context.Context, to kmsg.Requestor, page []Topic, cluster 
 	if err != nil {
 		return nil, nil, err
 	}
-	if brokers = map[int32]string{}; cluster != nil && resp.ClusterID != nil {
+	brokers = map[int32]string{}
+	if cluster != nil && resp.ClusterID != nil {
 		*cluster = *resp.ClusterID
 	}
 	for _, b := range resp.Brokers {

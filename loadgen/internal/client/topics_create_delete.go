@@ -46,7 +46,9 @@ func (t *Topics) Create(ctx context.Context, rf int, describe func(topic int) (i
 		all := map[string]string{"cleanup.policy": "delete"}
 		maps.Copy(all, configs)
 		want := kmsg.NewCreateTopicsRequestTopic()
-		want.Topic, want.NumPartitions, want.ReplicationFactor = topic.Name, int32(partitions), int16(rf)
+		want.Topic = topic.Name
+		want.NumPartitions = int32(partitions)
+		want.ReplicationFactor = int16(rf)
 		for _, name := range slices.Sorted(maps.Keys(all)) {
 			c := kmsg.NewCreateTopicsRequestTopicConfig()
 			c.Name, c.Value = name, new(all[name])

@@ -222,7 +222,8 @@ func (m *groupMember) consume(ctx context.Context) {
 			}
 		})
 		m.poller.work(ctx, fetches)
-		if m.cl.AllowRebalance(); startOver { // Only a new subscription makes the client forget its followers.
+		m.cl.AllowRebalance()
+		if startOver { // Only a new subscription makes the client forget its followers.
 			m.commit(ctx, m.cl, nil)
 			m.cl.PurgeTopicsFromConsuming(m.topic)
 			m.cl.AddConsumeTopics(m.topic)

@@ -49,7 +49,8 @@ func (p *poller) poll(ctx context.Context, cl *kgo.Client) (_ kgo.Fetches, start
 	p.mu.Lock()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	if p.wake = cancel; p.failed {
+	p.wake = cancel
+	if p.failed {
 		defer time.AfterFunc(time.Until(p.returned.Add(returnEvery)), cancel).Stop()
 	}
 	p.mu.Unlock()
@@ -96,7 +97,8 @@ func (p *poller) note(b kgo.BrokerMetadata, err error) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.failed = true; p.wake != nil {
+	p.failed = true
+	if p.wake != nil {
 		p.wake()
 	}
 }

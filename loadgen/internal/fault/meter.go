@@ -172,7 +172,8 @@ func (m *Meter) Add(sec *Second) {
 func (m *Meter) addBaseline(sec *Second) {
 	m.seconds++
 	for b, h := range map[*baseline]*hdr.Histogram{&m.response: sec.Response, &m.e2e: sec.E2E} {
-		if b.newer.Merge(h); m.seconds%baselineSeconds == 0 {
+		b.newer.Merge(h)
+		if m.seconds%baselineSeconds == 0 {
 			b.older.Reset()
 			b.older, b.newer = b.newer, b.older
 		}
@@ -205,14 +206,18 @@ func (e *effect) add(sec *Second, outage Span, at int64, busy bool) {
 	if until := e.disturbedUntil(sec, outage); until > at {
 		e.disturbed.Merge(e.since)
 		e.since.Reset()
-		e.until, e.recovered, e.calm = until, false, 0
+		e.until = until
+		e.recovered = false
+		e.calm = 0
 	} else if sec.Sending && sec.From >= at && len(sec.Responses)+len(sec.Reads) > 0 { // silence proves nothing
-		if e.recovered, e.calm = true, e.calm+1; busy {
+		e.recovered, e.calm = true, e.calm+1
+		if busy {
 			e.calm = 0
 		}
 		e.observed = e.calm < calmSeconds
 	}
-	if e.during = p99(e.disturbed); e.until == 0 {
+	e.during = p99(e.disturbed)
+	if e.until == 0 {
 		e.during = p99(e.since)
 	}
 }
@@ -224,7 +229,8 @@ func (m *Meter) Fill(results []Result, responses bool) {
 		if !r.Ran || !e.begun {
 			continue
 		}
-		if r.Before, r.During = e.before, e.during; responses && e.tried {
+		r.Before, r.During = e.before, e.during
+		if responses && e.tried {
 			r.Outage, r.OutageCutOff = &e.outage.length, e.outage.isCutOff()
 			r.ClientOutage, r.ClientOutageCutOff = &e.clientOutage.length, e.clientOutage.isCutOff()
 		}

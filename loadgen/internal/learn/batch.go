@@ -57,7 +57,9 @@ func (s *source) decode(data []byte, from, to int64) (b batch, rest []byte, err 
 	if size > int64(len(data)) {
 		return b, nil, io.EOF
 	}
-	b.next, b.wire, rest = int64(binary.BigEndian.Uint64(data))+1, int(size), data[size:]
+	b.next = int64(binary.BigEndian.Uint64(data)) + 1
+	b.wire = int(size)
+	rest = data[size:]
 	var h kmsg.RecordBatch
 	if data[magicAt] != 2 {
 		return b, rest, errors.New("a batch has the message format of Kafka 0.10 or older")
@@ -65,7 +67,9 @@ func (s *source) decode(data []byte, from, to int64) (b batch, rest []byte, err 
 		return b, rest, errDamaged
 	}
 	b.next += int64(h.LastOffsetDelta)
-	b.count, b.codec, b.producer = int(h.NumRecords), int(h.Attributes&codecBits), h.ProducerID
+	b.count = int(h.NumRecords)
+	b.codec = int(h.Attributes & codecBits)
+	b.producer = h.ProducerID
 	b.transactional, b.control = h.Attributes&transactionalBit != 0, h.Attributes&controlBit != 0
 	if b.count <= 0 { // compaction can leave an empty batch
 		return b, rest, nil
@@ -92,7 +96,8 @@ func (b *batch) readRecords(h *kmsg.RecordBatch, raw []byte, from, to int64) err
 		r := record{raw: int32(before - len(all.Src)), millis: h.FirstTimestamp + in.Varlong()}
 		r.offset = h.FirstOffset + int64(in.Varint())
 		key, value := in.VarintBytes(), in.VarintBytes()
-		if in.Varint(); !in.Ok() || len(b.records) >= probeOffsetsMax {
+		in.Varint()
+		if !in.Ok() || len(b.records) >= probeOffsetsMax {
 			return errDamaged
 		}
 		if r.offset < from {

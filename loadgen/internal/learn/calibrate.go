@@ -274,7 +274,9 @@ func (c *calibration) predictBytes() {
 		if t.batches == 0 {
 			t.firstBatch = int32(i)
 		}
-		t.records, t.batches, t.raw = t.records+float64(b.records), t.batches+1, t.raw+float64(b.raw)
+		t.records += float64(b.records)
+		t.batches++
+		t.raw += float64(b.raw)
 	}
 	for _, r := range c.trace {
 		traces[c.topicOf[r.index]].values += float64(r.value)

@@ -68,7 +68,8 @@ func (s *source) readConfigPage(ctx context.Context, page []*topic) (map[string]
 	causes := map[string]error{}
 	for _, r := range resp.Resources {
 		t := byName[r.ResourceName]
-		if causes[r.ResourceName] = kerr.ErrorForCode(r.ErrorCode); t == nil || r.ErrorCode != 0 {
+		causes[r.ResourceName] = kerr.ErrorForCode(r.ErrorCode)
+		if t == nil || r.ErrorCode != 0 {
 			continue
 		}
 		t.configs = map[string]config{}
@@ -111,7 +112,8 @@ func (w *workload) fitConfigs(r *report) {
 				omitted = append(omitted, name)
 			}
 		}
-		if slices.Sort(omitted); len(omitted) > 0 {
+		slices.Sort(omitted)
+		if len(omitted) > 0 {
 			r.differf("topic %s sets %s, which the workload does not copy: add --topic-config", m.source.name,
 				strings.Join(omitted, ", "))
 		}

@@ -39,7 +39,8 @@ func (s *source) findReaders(ctx context.Context) *readers {
 			break
 		}
 		err := s.countPage(ctx, adm, listed, page, found)
-		if found.unknown = cmp.Or(found.unknown, err); errors.Is(err, context.DeadlineExceeded) {
+		found.unknown = cmp.Or(found.unknown, err)
+		if errors.Is(err, context.DeadlineExceeded) {
 			break
 		}
 	}

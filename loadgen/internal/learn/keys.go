@@ -37,7 +37,9 @@ func zipfKeys(skew float64) keyFamily {
 		for rank := 1; rank <= count; {
 			n := min(rank/4+1, count+1-rank)
 			class := keyClass{float64(n), math.Pow(float64(rank)+float64(n-1)/2, -skew)}
-			classes, total, rank = append(classes, class), total+class.keys*class.share, rank+n
+			classes = append(classes, class)
+			total += class.keys * class.share
+			rank += n
 		}
 		for i := range classes {
 			classes[i].share /= total

@@ -131,7 +131,8 @@ func (w *workload) fitSample(sample *profile, keys func() string) Records {
 			detached += (1 - m.Tombstones) * size.weight
 		}
 	}
-	if extra -= detached * proofHeaderBytes; extra >= paddingMin {
+	extra -= detached * proofHeaderBytes
+	if extra >= paddingMin {
 		m.HeaderBytes = min(int(math.Round(extra)), paddingMax)
 	}
 	return m

@@ -117,7 +117,8 @@ func (s *source) findPeriod(ctx context.Context, last time.Duration) *period {
 		}
 	}
 	s.noteCleaned(cleaned)
-	if per.from = per.first; per.before > 0 {
+	per.from = per.first
+	if per.before > 0 {
 		per.from = per.earliest
 	}
 	lookups := min(lookupsMax, s.meter.left()/8/lookupBytes)
@@ -167,7 +168,8 @@ func (s *source) listWithin(ctx context.Context, ask []*partition, millis int64)
 	}
 	for _, p := range ask {
 		answer, ok := answers[p]
-		if p.unlisted = !ok; answer.offset < 0 || answer.offset >= p.end {
+		p.unlisted = !ok
+		if answer.offset < 0 || answer.offset >= p.end {
 			delete(answers, p)
 		}
 	}
@@ -263,7 +265,8 @@ func (s *source) findFirsts(ctx context.Context, filled []*partition, per *perio
 			s.report.failf("failed to find the start of the period in topic %s, whose timestamps are out of order",
 				p.topic.name)
 		}
-		if firsts[p], passed = first, passed+1; first.offset-found.offset > (p.end-first.offset)/50 {
+		firsts[p], passed = first, passed+1
+		if first.offset-found.offset > (p.end-first.offset)/50 {
 			passed, reserve = 0, 0
 		}
 	}

@@ -39,7 +39,9 @@ func meanOf(list []weighted) (mean float64) {
 // that one range would miss the most, so a gap between two modes ends up between two ranges. The last argument is the
 // mean of all sizes.
 func fitSizes(part []weighted, mean float64) []shape.SizeRange {
-	from, to, share := part[0].value, part[len(part)-1].value, totalWeight(part)
+	from := part[0].value
+	to := part[len(part)-1].value
+	share := totalWeight(part)
 	var worst, below float64
 	split := 0
 	for i := 1; i < len(part); i++ {

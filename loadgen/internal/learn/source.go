@@ -263,7 +263,8 @@ func (s *source) fetch(ctx context.Context, p *partition, offset, bytes int64) (
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if p.unreadable = err; !errors.As(err, new(*kerr.Error)) {
+	p.unreadable = err
+	if !errors.As(err, new(*kerr.Error)) {
 		s.down[leader] = err
 	}
 	return nil, err
@@ -274,7 +275,9 @@ func (s *source) fetchFrom(ctx context.Context, leader int32, p *partition, offs
 		return nil, kerr.LeaderNotAvailable
 	}
 	req, item := kmsg.NewPtrFetchRequest(), kmsg.NewFetchRequestTopicPartition()
-	item.Partition, item.FetchOffset, item.PartitionMaxBytes = p.number, offset, int32(bytes)
+	item.Partition = p.number
+	item.FetchOffset = offset
+	item.PartitionMaxBytes = int32(bytes)
 	req.MaxBytes, req.SessionEpoch = int32(bytes), -1 // no fetch session
 	req.MinBytes, req.MaxWaitMillis = 1, 500          // a broker needs the wait to read from remote storage
 	req.Topics = []kmsg.FetchRequestTopic{{Topic: p.topic.wireName, TopicID: p.topic.id,

@@ -16,8 +16,12 @@ type sums struct {
 }
 
 func (s *sums) add(o *sums) {
-	s.offsets, s.records, s.markers = s.offsets+o.offsets, s.records+o.records, s.markers+o.markers
-	s.values, s.wire, s.sampled = s.values+o.values, s.wire+o.wire, s.sampled+o.sampled
+	s.offsets += o.offsets
+	s.records += o.records
+	s.markers += o.markers
+	s.values += o.values
+	s.wire += o.wire
+	s.sampled += o.sampled
 }
 
 // removed returns the share of the offsets whose records compaction has removed.
@@ -31,7 +35,8 @@ func quantile(list []weighted, q float64) float64 {
 	slices.SortFunc(list, func(a, b weighted) int { return cmp.Compare(a.value, b.value) })
 	left := q * totalWeight(list)
 	for i, item := range list {
-		if left -= item.weight; left <= 0 || i == len(list)-1 {
+		left -= item.weight
+		if left <= 0 || i == len(list)-1 {
 			return item.value
 		}
 	}
@@ -121,7 +126,8 @@ func (t *tally) add(p *probe) {
 				t.addBatch(piece.partition, b, p.weight, own)
 				continue
 			}
-			if own.markers += p.weight; b.aborts {
+			own.markers += p.weight
+			if b.aborts {
 				t.aborts += p.weight
 			}
 			if previous, ok := marked[b.producer]; ok {

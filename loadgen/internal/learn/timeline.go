@@ -56,7 +56,8 @@ func (l *timeline) load(ctx context.Context, offset int64) {
 	data, err := l.fetch(ctx, l.p, offset, 1)
 	used := l.meter.received() - before
 	l.checks = allowance{l.checks.left - used, max(l.checks.largest, used)}
-	if l.from, l.err = offset, err; err == nil {
+	l.from, l.err = offset, err
+	if err == nil {
 		l.batch, _, l.err = l.decode(data, 0, maxMillis)
 	}
 	if l.err == io.EOF { // compaction has removed the remaining records
@@ -67,7 +68,8 @@ func (l *timeline) load(ctx context.Context, offset int64) {
 // at returns the timestamp at an offset. If compaction has removed the record, a neighbour stands in for it.
 func (l *timeline) at(ctx context.Context, offset int64) int64 {
 	if _, ok := l.known[offset]; !ok {
-		if l.load(ctx, offset); l.err != nil || len(l.batch.records) == 0 {
+		l.load(ctx, offset)
+		if l.err != nil || len(l.batch.records) == 0 {
 			return 0
 		}
 		records := l.batch.records
@@ -113,7 +115,8 @@ func inOrder(all []position) []position {
 	}
 	chain := make([]position, len(ends))
 	for n := len(ends) - 1; n >= 0; n-- {
-		if chain[n] = all[ends[n]]; n > 0 {
+		chain[n] = all[ends[n]]
+		if n > 0 {
 			ends[n-1] = previous[ends[n]]
 		}
 	}
@@ -138,8 +141,12 @@ func (l *timeline) end(ctx context.Context, found position, horizon int64) int64
 	}
 	// A few records that jump beyond the horizon are in order, but wrong. The pace before them gives their time.
 	for i := 1; i < len(chain); i++ {
-		base, last, next := chain[max(i-3, 0)], chain[i-1], chain[i]
-		few, limit, span := int64(fewRecords), next.millis, last.millis-base.millis
+		base := chain[max(i-3, 0)]
+		last := chain[i-1]
+		next := chain[i]
+		few := int64(fewRecords)
+		limit := next.millis
+		span := last.millis - base.millis
 		if last.millis <= horizon {
 			few, limit = max(few, (p.end-p.begin)/10), horizon
 		}

@@ -170,7 +170,9 @@ func (s *Server) metadata(q *kmsg.MetadataRequest) kmsg.Response {
 		}
 		for i := range s.partitions[*t.Topic] {
 			p := kmsg.NewMetadataResponseTopicPartition()
-			p.Partition, p.Replicas, p.ISR = int32(i), []int32{0}, []int32{0}
+			p.Partition = int32(i)
+			p.Replicas = []int32{0}
+			p.ISR = []int32{0}
 			t.Partitions = append(t.Partitions, p)
 		}
 		v.Topics = append(v.Topics, t)

@@ -50,7 +50,8 @@ func (s *Sightings) See(seq uint64, offset int64) Sighting {
 	}
 	s.mark(seq)
 	s.offsets.set(seq, offset)
-	if s.read++; seq < s.next {
+	s.read++
+	if seq < s.next {
 		return Reordered
 	}
 	if s.skipped {

@@ -75,7 +75,8 @@ func (l *Ledger) Settle(partition int32, seq uint64, f Fate) {
 	}
 	at, _ := p.find(seq / chunkRecords)
 	c := &p.chunks[at]
-	if l.settle(c, seq%chunkRecords, f); c.allAcked() {
+	l.settle(c, seq%chunkRecords, f)
+	if c.allAcked() {
 		p.chunks = slices.Delete(p.chunks, at, at+1)
 	}
 }
@@ -125,7 +126,8 @@ func (l *Ledger) settle(c *chunk, i uint64, f Fate) {
 // requested, it also stores the offsets of some records. Calls must be serialised, as for Settle.
 func (l *Ledger) Place(partition int32, seq uint64, offset int64, sample bool) {
 	p := &l.Parts[partition]
-	if p.End = max(p.End, offset+1); sample {
+	p.End = max(p.End, offset+1)
+	if sample {
 		p.placed.set(seq, offset)
 	}
 }

@@ -72,7 +72,8 @@ const pieceBytes = 64 << 10
 func (l *link) Write(b []byte) (n int, err error) {
 	for len(b)-n > pieceBytes {
 		written, err := l.conn.Write(b[n : n+pieceBytes])
-		if n += written; err != nil {
+		n += written
+		if err != nil {
 			return n, err
 		}
 		l.idle.Reset(l.timeout)

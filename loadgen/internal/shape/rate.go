@@ -157,7 +157,9 @@ func (c *Curve) Warp(window time.Duration) *Warp {
 	var area float64
 	for i := range w.segments {
 		s := &w.segments[i]
-		s.from, s.to, s.before = s.from/mean, s.to/mean, area
+		s.from = s.from / mean
+		s.to = s.to / mean
+		s.before = area
 		area, w.length = area+s.area(s.length), s.start+s.length
 	}
 	return w

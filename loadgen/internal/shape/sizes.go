@@ -61,7 +61,8 @@ func ParseSizes(text string) (*Sizes, error) {
 		} else if r.From > r.To {
 			return nil, fmt.Errorf("the range %q ends before it begins", sizes)
 		}
-		if total += r.Share; r.Share > 0 {
+		total += r.Share
+		if r.Share > 0 {
 			s.Ranges = append(s.Ranges, r)
 		}
 	}

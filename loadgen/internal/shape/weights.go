@@ -71,7 +71,9 @@ func (w *Weights) Of(topic int) []float64 {
 
 // stretch divides a total of 1 among n partitions, as the weights divide it among their own number.
 func stretch(weights []float64, n int) []float64 {
-	shares, m, total := make([]float64, n), len(weights), 0.0
+	shares := make([]float64, n)
+	m := len(weights)
+	total := 0.0
 	for _, w := range weights {
 		total += w
 	}

@@ -60,7 +60,10 @@ func (l *Log) Add(e Entry) {
 		e.Text = strings.ToValidUTF8(e.Text[:textBytesMax], "")
 	}
 	key := e
-	key.From, key.To, key.Count, key.Known = 0, 0, 0, 0
+	key.From = 0
+	key.To = 0
+	key.Count = 0
+	key.Known = 0
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if i, ok := l.latest[key]; ok && l.entries[i].absorb(&e.Event) {

@@ -71,7 +71,9 @@ func (a *Auditor) Records(index int32, records []*kgo.Record) {
 			}
 			continue
 		}
-		o.Offset, o.Producer, o.Seq = r.Offset, h.Producer, h.Seq
+		o.Offset = r.Offset
+		o.Producer = h.Producer
+		o.Seq = h.Seq
 		// An intact record in the wrong partition, or in a topic that its producer does not write to, counts as
 		// corrupted.
 		valid := verdict == proof.Intact && int32(h.Partition) == o.Partition &&
@@ -158,7 +160,9 @@ func (a *Auditor) compare(p *proof.Partition, o Offence) {
 // Skip notes that retention deleted the given number of offsets of a partition before the consumer reached them.
 func (a *Auditor) Skip(index int32, offsets int64) {
 	p := a.parts[index]
-	p.skipped, p.next, a.gaps = p.skipped+offsets, p.next+offsets, a.gaps-offsets
+	p.skipped += offsets
+	p.next += offsets
+	a.gaps -= offsets
 	for i := range p.seen {
 		p.seen[i].Skip()
 	}

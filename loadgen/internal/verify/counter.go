@@ -32,7 +32,9 @@ func (n *Counter) Records(index int32, records []*kgo.Record) {
 			foreign++
 		case verdict == proof.Corrupt, int32(h.Partition) != r.Partition:
 			n.mu.Lock()
-			o.Offset, o.Producer, o.Seq = r.Offset, h.Producer, h.Seq
+			o.Offset = r.Offset
+			o.Producer = h.Producer
+			o.Seq = h.Seq
 			n.v.found(&n.v.Corrupted, "corrupted", o)
 			n.mu.Unlock()
 		default:

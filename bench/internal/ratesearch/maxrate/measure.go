@@ -61,7 +61,10 @@ type measureState struct {
 }
 
 func (m *measureState) begin(cfg *Config, lo, hi float64) {
-	m.cfg, m.rates, m.down, m.up = cfg, tallies{}, lowPart, highPart
+	m.cfg = cfg
+	m.rates = tallies{}
+	m.down = lowPart
+	m.up = highPart
 	if lo > 0 {
 		m.lowEnd = lo
 		if hi > 0 { // otherwise even cfg.Highest passed, so test cfg.Highest

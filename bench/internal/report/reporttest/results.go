@@ -145,7 +145,10 @@ func Sustained(t *testing.T, root string) string {
 	t.Helper()
 	dir := recorded(t, root, "20261220.02-kafka", record.RunFile)
 	RewriteRun(t, dir, func(run *record.Run) {
-		run.Arms, run.Units, run.Verdict.Targets, run.Verdict.Factors = nil, conclusion.SustainedUnits, nil, nil
+		run.Arms = nil
+		run.Units = conclusion.SustainedUnits
+		run.Verdict.Targets = nil
+		run.Verdict.Factors = nil
 		run.Config["title_large"] = "Three nodes <b>"
 		for _, c := range []struct {
 			block, size, system string

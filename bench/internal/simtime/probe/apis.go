@@ -128,7 +128,10 @@ func (c *caller) commitOffset(group string) response {
 // epoch in c.generation.
 func (c *caller) consumerHeartbeat(group, member string, epoch int32) response {
 	req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
-	if req.Group, req.MemberID, req.MemberEpoch = group, member, epoch; epoch == 0 {
+	req.Group = group
+	req.MemberID = member
+	req.MemberEpoch = epoch
+	if epoch == 0 {
 		req.RebalanceTimeoutMillis, req.SubscribedTopicNames = 10_000, []string{c.topic.name}
 		req.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 		if group == patternGroup {
@@ -175,7 +178,9 @@ func (c *caller) groupCalls() []call {
 		{"join-group", c.joinGroup},
 		{"sync-group", func(g string) response {
 			return request(c, kmsg.NewPtrSyncGroupRequest(), func(req *kmsg.SyncGroupRequest) {
-				req.Group, req.MemberID, req.Generation = g, c.member, c.generation
+				req.Group = g
+				req.MemberID = c.member
+				req.Generation = c.generation
 				req.ProtocolType, req.Protocol = new("consumer"), new("range")
 				req.GroupAssignment = []kmsg.SyncGroupRequestGroupAssignment{
 					{MemberID: c.member, MemberAssignment: new(kmsg.ConsumerMemberAssignment).AppendTo(nil)}}
@@ -183,7 +188,9 @@ func (c *caller) groupCalls() []call {
 		}},
 		{"heartbeat", func(g string) response {
 			return request(c, kmsg.NewPtrHeartbeatRequest(), func(req *kmsg.HeartbeatRequest) {
-				req.Group, req.MemberID, req.Generation = g, c.member, c.generation
+				req.Group = g
+				req.MemberID = c.member
+				req.Generation = c.generation
 			})
 		}},
 		{"describe-groups", func(g string) response { return reply(c.adm.DescribeGroups(c.ctx, g)) }},

@@ -40,7 +40,9 @@ func (b bucket) List(_ context.Context, prefix string) (map[string]int64, error)
 
 // backUp makes two backups, fills a new node from them, and restores the topic.
 func (l *mixedLoad) backUp() {
-	ctx, place, c := context.Background(), bucket{}, l.newCaller(l.topic)
+	ctx := context.Background()
+	place := bucket{}
+	c := l.newCaller(l.topic)
 	client := []kgo.Opt{kgo.SeedBrokers(address(2, 9092)),
 		kgo.Dialer(l.dialer(l.newClientHost(), false))}
 	c.commitOffset(mixedName).must()

@@ -64,7 +64,9 @@ func (r *run) playDisturbance(row disturbance) {
 	if row.prepare != nil {
 		row.prepare(d)
 	}
-	pace, produced, epochs := cmp.Or(row.pace, 50*ms), newSeries("produce"), d.leaderEpochs()
+	pace := cmp.Or(row.pace, 50*ms)
+	produced := newSeries("produce")
+	epochs := d.leaderEpochs()
 	r.step, r.warm = "the disturbance", time.Now()
 	r.repeat(pace, func(n int) {
 		r.loads.Go(func() { produced.measure(produce(producer, d.light.record(n, smallBytes))) })
@@ -82,7 +84,9 @@ func (r *run) playDisturbance(row disturbance) {
 
 // lightCalls returns one call for each coordinator, for a leader, and for the controller.
 func (d *disturbed) lightCalls() []call {
-	t, groups, turn := d.createTopic("transactional", []int32{1, 2}), names("group", 0, 3), 0
+	t := d.createTopic("transactional", []int32{1, 2})
+	groups := names("group", 0, 3)
+	turn := 0
 	return []call{
 		d.retried("offset-commit", func(c *caller) response {
 			turn++

@@ -55,9 +55,12 @@ func (r *run) sentBytes() (sum int) {
 // callAll runs the calls in their order, several times. It returns the work of each call, and records the latencies if
 // timed is set.
 func (r *run) callAll(calls []call, rounds int, timed bool) []callWork {
-	samples, latencies, rng := make([]callWork, len(calls)), make([]*series, len(calls)), r.newRand()
+	samples := make([]callWork, len(calls))
+	latencies := make([]*series, len(calls))
+	rng := r.newRand()
 	for i, c := range calls {
-		if latencies[i] = (&series{run: r, name: c.name}); timed {
+		latencies[i] = (&series{run: r, name: c.name})
+		if timed {
 			latencies[i] = r.newCoarseSeries(c.name, wire.Single, wire.Min)
 		}
 	}
@@ -68,9 +71,12 @@ func (r *run) callAll(calls []call, rounds int, timed bool) []callWork {
 			// The pause lets the last call's work end, and varies the phase of the nodes' timers.
 			time.Sleep(50*ms + time.Duration(rng.Int64N(int64(40*ms))))
 			r.step = "the call " + c.name
-			start, sent, since := time.Now(), r.sentBytes(), r.meter.Watch()
+			start := time.Now()
+			sent := r.sentBytes()
+			since := r.meter.Watch()
 			resp := c.do(fresh)
-			if latencies[i].add(start); time.Since(start) > stored {
+			latencies[i].add(start)
+			if time.Since(start) > stored {
 				time.Sleep(acknowledged) // a follower may apply a commit before or after the response
 			}
 			done, w := since(), samples[i]

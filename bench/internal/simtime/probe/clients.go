@@ -116,5 +116,7 @@ func (r *run) stop() {
 			time.Sleep(10 * time.Millisecond)
 		}
 	}
-	r.stopped, r.warm, r.step = false, time.Time{}, "the load"
+	r.stopped = false
+	r.warm = time.Time{}
+	r.step = "the load"
 }

@@ -95,7 +95,8 @@ func (d *disturbed) moveLeaders() {
 				partitions.Add(topic, p)
 			}
 		}
-		if prefer(turn+2, d.light.name, len(d.light.leaders)); turn%3 == 0 {
+		prefer(turn+2, d.light.name, len(d.light.leaders))
+		if turn%3 == 0 {
 			prefer(turn/3, "__consumer_offsets", coordinatorPartitions)
 			prefer(turn/3, "__transaction_state", coordinatorPartitions)
 		}

@@ -48,7 +48,9 @@ func (g *grown) memberCalls() []call {
 	heartbeat := func(group string, epoch func() int32) func(string) response {
 		return func(member string) response { return g.consumerHeartbeat(group, member, epoch()) }
 	}
-	join, stay, leave := func() int32 { return 0 }, func() int32 { return g.generation }, func() int32 { return -1 }
+	join := func() int32 { return 0 }
+	stay := func() int32 { return g.generation }
+	leave := func() int32 { return -1 }
 	return []call{
 		{"offset-commit-again", func(string) response { return g.commitOffset(mixedName) }},
 		{"offset-commit-of-member", g.commitAsMember},
@@ -120,14 +122,17 @@ func (g *grown) commitAsMember(string) (r response) {
 func (g *grown) fetchAll(epoch int32, rack string, atEnds bool) func(string) response {
 	return func(string) response {
 		req := kmsg.NewPtrFetchRequest()
-		if req.Rack, req.MaxBytes = rack, 1; atEnds {
+		req.Rack, req.MaxBytes = rack, 1
+		if atEnds {
 			req.MinBytes, req.MaxWaitMillis = 1, 1
 		}
 		for _, t := range g.all.Sorted() {
 			wanted := kmsg.FetchRequestTopic{Topic: t.Topic, TopicID: t.ID}
 			for _, p := range t.Partitions.Sorted() {
 				if part := kmsg.NewFetchRequestTopicPartition(); p.Leader == 1 {
-					part.Partition, part.PartitionMaxBytes, part.CurrentLeaderEpoch = p.Partition, 1, epoch
+					part.Partition = p.Partition
+					part.PartitionMaxBytes = 1
+					part.CurrentLeaderEpoch = epoch
 					if atEnds {
 						part.FetchOffset = g.ends[t.Topic][p.Partition].Offset
 					}
@@ -152,7 +157,9 @@ func (g *grown) commitAll(string) response {
 func (g *grown) awaitAssignments() error {
 	for _, name := range names(mixedName+"-own", 0, 2) {
 		req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
-		req.Group, req.MemberID, req.RebalanceTimeoutMillis = crowdedGroup, name, 10_000
+		req.Group = crowdedGroup
+		req.MemberID = name
+		req.RebalanceTimeoutMillis = 10_000
 		req.SubscribedTopicNames, req.Topics = []string{name}, []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 		reply(g.adm.CreateTopic(g.ctx, 1, nodeCount, nil, name)).must()
 		for {

@@ -22,11 +22,13 @@ func (g *grown) undergoEvents() {
 	g.timed("leaders-return", 3*time.Second, func() error { g.awaitLeaders(); return nil })
 	g.readUpTo("read-backlog", last)
 	g.readUpTo("read-backlog-in-pieces", last, kgo.FetchMaxPartitionBytes(8<<10))
-	if g.kill(n); !g.unreplicated {
+	g.kill(n)
+	if !g.unreplicated {
 		g.event("failover", g.failOver)
 	}
 	g.event("recover", n.start)
-	if g.awaitLeaders(); !g.unreplicated {
+	g.awaitLeaders()
+	if !g.unreplicated {
 		g.replaceDisk(n)
 	}
 	if g.rests {

@@ -114,7 +114,8 @@ func (g *grown) addConnections(from, to int) {
 			continue
 		}
 		cl := g.newClient(kgo.ConnIdleTimeout(scenarioMax))
-		if must(cl.Ping(g.ctx)); n%3 == 0 {
+		must(cl.Ping(g.ctx))
+		if n%3 == 0 {
 			_, err := cl.SeedBrokers()[0].Request(g.ctx, large) // the topics are unknown
 			must(err)
 		}

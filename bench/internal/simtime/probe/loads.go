@@ -257,7 +257,9 @@ func (l *mixedLoad) join(group string, opts ...kgo.Opt) *member {
 // changeGroups restarts a static member, lets it expire, changes the protocol of a group in both directions, and lets a
 // transaction time out.
 func (l *mixedLoad) changeGroups() {
-	c, static, stays := l.newCaller(l.topic), kgo.InstanceID("static"), l.join(mixedName)
+	c := l.newCaller(l.topic)
+	static := kgo.InstanceID("static")
+	stays := l.join(mixedName)
 	request(c, kmsg.NewPtrIncrementalAlterConfigsRequest(), func(req *kmsg.IncrementalAlterConfigsRequest) {
 		req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeGroupConfig,
 			ResourceName: mixedName, Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{

@@ -43,7 +43,9 @@ func main() {
 	if err != nil {
 		log.Fatal("probe: ", err)
 	}
-	mix, diskCalls, waits := wire.FindMix(job.Scenario), work.NewDiskCalls(), work.NewWaits(meter)
+	mix := wire.FindMix(job.Scenario)
+	diskCalls := work.NewDiskCalls()
+	waits := work.NewWaits(meter)
 	if observeRoles != nil {
 		observeRoles(waits)
 	}

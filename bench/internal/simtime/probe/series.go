@@ -97,7 +97,8 @@ func (s *series) figures() (list []wire.Figure) {
 	slices.SortFunc(s.samples, func(a, b sample) int { return cmp.Compare(a.end-a.start, b.end-b.start) })
 	for _, statistic := range s.statistics {
 		f, typical := wire.Figure{Operation: s.name, Statistic: statistic}, s.samples
-		if f.Tolerance, f.Coarse = s.tolerance, s.tolerance == 0; f.Coarse {
+		f.Tolerance, f.Coarse = s.tolerance, s.tolerance == 0
+		if f.Coarse {
 			f.Threshold = wire.ThresholdOf(statistic, s.regularity, 1)
 			f.Slack += float64(s.slack) / 1e6
 		}
@@ -111,7 +112,9 @@ func (s *series) figures() (list []wire.Figure) {
 		case wire.P99:
 			f.Value, typical = float64(h.ValueAtPercentile(99))/1e6, typical[n*985/1000:n*995/1000+1]
 		case wire.Max:
-			f.Value, f.Tolerance, typical = float64(h.Max())/1e6, wire.WideTolerance, typical[n-1:]
+			f.Value = float64(h.Max()) / 1e6
+			f.Tolerance = wire.WideTolerance
+			typical = typical[n-1:]
 		case wire.Rate:
 			f.Value = float64(n) / elapsed.Seconds()
 		}

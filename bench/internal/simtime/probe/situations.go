@@ -29,7 +29,9 @@ var situations = map[string]situation{
 	"overload":      {play: (*mixedLoad).overload, setUp: littleMemory},
 	"throttled":     {play: (*mixedLoad).throttle},
 	"distant-sites": {play: (*mixedLoad).crossSites, distance: 10 * ms, setUp: func(n *node, id int) {
-		n.cfg.Rack, n.cfg.Timeouts, n.cfg.WAL = rack(id)+"/1", engine.TimeoutsWAN, tightWAL
+		n.cfg.Rack = rack(id) + "/1"
+		n.cfg.Timeouts = engine.TimeoutsWAN
+		n.cfg.WAL = tightWAL
 	}},
 	"grpc": {play: (*mixedLoad).loadAndCatchUp, setUp: func(n *node, _ int) {
 		n.cfg.PeerTransport = engine.TransportGRPC
@@ -88,7 +90,8 @@ func (r *run) stageWithSlack(name string, window, slack time.Duration, do func()
 
 // beginStep ends the warm-up, unless it has ended.
 func (r *run) beginStep(step string) {
-	if r.step = step; r.warm.IsZero() || r.warm.After(time.Now()) {
+	r.step = step
+	if r.warm.IsZero() || r.warm.After(time.Now()) {
 		r.warm = time.Now()
 	}
 }

@@ -67,7 +67,8 @@ func inspectSockets(*work.Meter) []wire.Figure {
 			if kind != "" && errors.Is(err, syscall.ENOPROTOOPT) {
 				must(fmt.Errorf("the kernel does not report %s", o.name))
 			}
-			if kinds[kind] = true; kind != "" && err == nil && o.slow(v) {
+			kinds[kind] = true
+			if kind != "" && err == nil && o.slow(v) {
 				found[fmt.Sprintf("the %s, which have %s", kind, o.name)] = 1
 			}
 		}

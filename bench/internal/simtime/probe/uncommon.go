@@ -47,7 +47,9 @@ func (l *mixedLoad) moveToLogDir() {
 
 // transform measures an application that consumes and produces in transactions, and its successor after a crash.
 func (l *mixedLoad) transform() {
-	ctx, in, cl := context.Background(), l.createTopic("input", []int32{1}), l.newClient()
+	ctx := context.Background()
+	in := l.createTopic("input", []int32{1})
+	cl := l.newClient()
 	opts := []kgo.Opt{kgo.TransactionalID("transform"), kgo.ConsumerGroup("transform"), kgo.ConsumeTopics(in.name)}
 	session, err := kgo.NewGroupTransactSession(l.clientOptions(opts...)...)
 	must(err)
@@ -65,7 +67,9 @@ func (l *mixedLoad) transform() {
 
 // holdTransaction counts what waiting consumers cost while an open transaction hides new records from them.
 func (l *mixedLoad) holdTransaction() {
-	t, holder, cl := l.createTopic("held", []int32{1}), l.newClient(kgo.TransactionalID("held")), l.newClient()
+	t := l.createTopic("held", []int32{1})
+	holder := l.newClient(kgo.TransactionalID("held"))
+	cl := l.newClient()
 	must(errors.Join(holder.BeginTransaction(), produce(holder, t.record(0, smallBytes))()))
 	for range 8 {
 		defer l.newClient(kgo.ConsumeTopics(t.name), kgo.FetchIsolationLevel(kgo.ReadCommitted())).Close()

@@ -175,7 +175,8 @@ func (w *writer) flush(name string) error {
 	if err != nil {
 		return err
 	}
-	if w.files++; w.files > 1 {
+	w.files++
+	if w.files > 1 {
 		name += fmt.Sprint("_", w.files)
 	}
 	w.Reset()

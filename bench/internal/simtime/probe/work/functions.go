@@ -67,7 +67,9 @@ func readPackage(blob []byte) []function {
 	}
 	for i := range functions {
 		v = blob[binary.LittleEndian.Uint32(blob[blobHeaderBytes+4*i:]):]
-		blocks, name, file := v.next(), texts[v.next()], texts[v.next()]
+		blocks := v.next()
+		name := texts[v.next()]
+		file := texts[v.next()]
 		functions[i] = function{pkg: pkg, name: name}
 		if isHarness(pkg, file, name) || dependsOnMachine(pkg, name) {
 			continue

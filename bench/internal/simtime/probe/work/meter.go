@@ -100,7 +100,8 @@ func amountsOf(sites, earlier []allocated) (objects, bytes Amounts) {
 // of the bubble are blocked, so that the collection cannot change their order. The seeded runtime keeps each object
 // alive that has been the key of a map, and only the last measurement of a simulation can release those objects.
 func (m *Meter) Live(last bool) (objects, bytes Amounts) {
-	if synctest.Wait(); last {
+	synctest.Wait()
+	if last {
 		unpin()
 	}
 	stacks, _ := allocationSites()
