@@ -86,13 +86,14 @@ func (v *View) updateLinks(now time.Time, elapsed time.Duration) {
 			via, n.links = v.chooseBridge(n.id, via)
 		}
 		n.via.Store(int32(via))
-		reached := n.heartbeatsPass || via != 0 && now.Sub(n.heard) < v.timeout && n.report.has(hearsYouAtAll)
+		bridged := via != 0 && now.Sub(n.heard) < v.timeout && n.report.has(hearsYouAtAll)
+		reached := n.heartbeatsPass || bridged
 		if reached && !n.reach.works {
 			n.reachedAt = now
 		}
 		n.reach.observe(reached, now, linkHolds)
-		n.silent += min(elapsed, v.timeout)
-		if reached { // a longer time means that this process was paused
+		n.silent += min(elapsed, v.timeout) // a longer time means that this process was paused
+		if reached {
 			n.silent = 0
 		}
 	}
@@ -148,7 +149,8 @@ func (v *View) routesFor(neighbor ids.NodeID, now time.Time) (routes []route) {
 		via := ids.NodeID(n.via.Load())
 		carriesRecords := n.reach.works && (via != 0 || n.link.works)
 		settled := n.reports() && now.Sub(n.reachedAt) >= v.timeout
-		if n.id != neighbor && via != neighbor && carriesRecords && settled {
+		avoidsNeighbor := n.id != neighbor && via != neighbor
+		if avoidsNeighbor && carriesRecords && settled {
 			routes = append(routes, route{n.id, n.links})
 		}
 	}

@@ -146,7 +146,8 @@ func (p *pacer) add(e transport.Envelope) {
 	if m.Commit > g.commit {
 		g.commit, g.waitingSince = m.Commit, time.Time{}
 	}
-	if last := m.Index + uint64(len(m.Entries)); len(m.Entries) > 0 {
+	if len(m.Entries) > 0 {
+		last := m.Index + uint64(len(m.Entries))
 		if !m.Reject && g.waitingSince.IsZero() {
 			g.waitingSince = time.Now()
 		}
@@ -168,7 +169,8 @@ func (p *pacer) add(e transport.Envelope) {
 		m.Reject = true // the receiver is catching up until the queue is empty
 	}
 	g.count++
-	p.queue, p.bytes = append(p.queue, e), p.bytes+entryBytes(&e)
+	p.queue = append(p.queue, e)
+	p.bytes += entryBytes(&e)
 }
 
 // drop removes the messages of a group from the queue.
@@ -300,8 +302,12 @@ func (p *pacer) slowDown() {
 	p.calm = 0
 	if p.rate > p.floor {
 		p.futile = 0
-	} else if p.futile++; p.futile == futileSteps {
-		p.futile, p.doublings = 0, min(p.doublings+1, doublingsMax)
+		return
+	}
+	p.futile++
+	if p.futile == futileSteps {
+		p.futile = 0
+		p.doublings = min(p.doublings+1, doublingsMax)
 	}
 }
 

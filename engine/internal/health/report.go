@@ -102,10 +102,14 @@ func micros(d time.Duration) uint64 { return uint64(max(0, d.Microseconds())) }
 // decodeReport returns false if b is not a whole report.
 func decodeReport(b []byte) (r report, ok bool) {
 	d := newDecoder(b, kindReport)
-	r.run, r.sent, r.flags = d.number(math.MaxUint64), d.duration(), flags(d.number(math.MaxUint64))
-	r.echo, r.held = d.duration(), d.duration()
+	r.run = d.number(math.MaxUint64)
+	r.sent = d.duration()
+	r.flags = flags(d.number(math.MaxUint64))
+	r.echo = d.duration()
+	r.held = d.duration()
 	r.metadata = ids.LogIndex(d.number(math.MaxUint64))
-	r.disk, r.delay = sample{d.duration(), d.count()}, d.duration()
+	r.disk = sample{d.duration(), d.count()}
+	r.delay = d.duration()
 	r.otherLinks = sample{d.duration(), d.count()}
 	r.routes = make([]route, d.number(uint64(len(d.rest))))
 	for i := range r.routes {

@@ -184,7 +184,8 @@ func (h *receiver) relay(a address, batch []transport.Envelope) {
 func (h *receiver) deliver(from ids.NodeID, batch []transport.Envelope, direct bool) {
 	v := h.r.v
 	for i := range batch {
-		if m := &batch[i].Message; batch[i].Group == 0 {
+		m := &batch[i].Message
+		if batch[i].Group == 0 {
 			h.onNodeMessage(from, m.Context, direct)
 		} else if m.Reject && len(m.Entries) > 0 { // see isBacklog
 			v.backlogAt.Store(int64(time.Since(v.started)))
@@ -207,8 +208,12 @@ func (h *receiver) onNodeMessage(from ids.NodeID, data []byte, direct bool) {
 		v.Refresh()
 	} else if sent >= smallPingTime {
 		h.r.onTestPong(from, sent)
-	} else if n, roundTrip := v.find(from), time.Since(v.started)-sent; n != nil && roundTrip > 0 {
-		n.pacer.onPong(roundTrip, time.Duration(n.roundTrip.Load()), direct && n.via.Load() == 0)
+	} else {
+		n := v.find(from)
+		roundTrip := time.Since(v.started) - sent
+		if n != nil && roundTrip > 0 {
+			n.pacer.onPong(roundTrip, time.Duration(n.roundTrip.Load()), direct && n.via.Load() == 0)
+		}
 	}
 }
 
@@ -219,7 +224,9 @@ func (v *View) reportFor(to ids.NodeID) (report, ids.NodeID) {
 	n := v.add(to)
 	r := v.own
 	now := time.Now()
-	n.used, r.sent, r.delay = now, now.Sub(v.started), n.meter.last
+	n.used = now
+	r.sent = now.Sub(v.started)
+	r.delay = n.meter.last
 	r.flags |= flagIf(now.Sub(n.heardDirect) < v.timeout, hearsYou)
 	r.flags |= flagIf(now.Sub(n.heard) < v.timeout, hearsYouAtAll)
 	r.flags |= flagIf(!n.reports() || !n.meter.busy && n.sent.Load() == 0, timed)

@@ -81,7 +81,8 @@ func (j *judge) strictness() int {
 
 func (j *judge) observe(c comparison, now time.Time) {
 	strictness := j.strictness()
-	switch j.unknown++; {
+	j.unknown++
+	switch {
 	case c.reference == 0:
 		if j.unknown >= forgetSeconds {
 			j.score = 0
@@ -91,7 +92,8 @@ func (j *judge) observe(c comparison, now time.Time) {
 		j.score = min(j.score+strictness, slowSeconds)
 		j.evidence = c
 	default:
-		j.unknown, j.score = 0, max(j.score-1, 0)
+		j.unknown = 0
+		j.score = max(j.score-1, 0)
 	}
 	j.damper.observe(j.score < slowSeconds/strictness, now, slowHolds)
 	j.slow = !j.damper.trusted(now) || j.slow && mutant.NeverRecovers.On()
@@ -107,7 +109,7 @@ func (v *View) measure(local *Local, now time.Time) {
 	var links []*neighbor
 	sent := local.Clients.Sent - v.clients.Sent
 	received := local.Clients.Received - v.clients.Received
-	current := int64(0)
+	var current int64
 	for _, n := range v.list() {
 		m, bytes := &n.meter, n.sent.Swap(0)
 		m.last = cmp.Or(m.least, m.last)

@@ -120,8 +120,10 @@ func (s State) Unfit() bool { return s.Slow || s.Outdated }
 
 // Fit reports whether the node may receive a leadership that could also stay where it is.
 func (s State) Fit() bool {
-	linked := s.Steady && (s.ExchangesRecords() || mutant.BlindReturn.On()) || mutant.NoDamping.On()
-	return s.MayLead() && linked && !s.Unfit() && !s.CatchingUp
+	recordsPass := s.ExchangesRecords() || mutant.BlindReturn.On()
+	linked := s.Steady && recordsPass || mutant.NoDamping.On()
+	keepsUp := !s.Unfit() && !s.CatchingUp
+	return s.MayLead() && linked && keepsUp
 }
 
 // ServesConsumers reports whether a leader may send consumers to an in-sync replica on the node.
@@ -129,14 +131,16 @@ func (s State) ServesConsumers() bool { return s.MayLead() && s.ExchangesRecords
 
 // Dependable reports whether an in-sync replica on the node would commit new records at once.
 func (s State) Dependable() bool {
-	return !s.Down() && s.ExchangesRecords() && !s.DiskFull && !s.CatchingUp
+	available := !s.Down() && s.ExchangesRecords()
+	return available && !s.DiskFull && !s.CatchingUp
 }
 
 // CanCommit reports whether the node could help to commit a group's entries in place of a leader that cannot. A node
 // that refuses entries still stores those of the metadata group.
 func (s State) CanCommit(group ids.GroupID) bool {
 	refuses := s.RefusesEntries && group != ids.MetadataGroup
-	return s.Reached && !s.DiskFull && !refuses && !s.Withdrawn
+	storesEntries := !s.DiskFull && !refuses
+	return s.Reached && storesEntries && !s.Withdrawn
 }
 
 // View is a node's view of the health of all nodes, including itself. It is safe for concurrent use.
@@ -304,8 +308,11 @@ func (v *View) update(local *Local) (changed bool) {
 	states[0].Reached, states[0].Steady = true, true
 	for _, n := range v.list() {
 		s := stateOf(n.id, &n.report)
-		s.Reached, s.Steady, s.Silent = n.reach.works, n.reach.trusted(now), n.silent >= DownAfter
-		s.Via, s.LosesLarge = ids.NodeID(n.via.Load()), n.losesLarge()
+		s.Reached = n.reach.works
+		s.Steady = n.reach.trusted(now)
+		s.Silent = n.silent >= DownAfter
+		s.Via = ids.NodeID(n.via.Load())
+		s.LosesLarge = n.losesLarge()
 		states = append(states, s)
 	}
 	slices.SortFunc(states, func(a, b State) int { return cmp.Compare(a.Node, b.Node) })
@@ -384,9 +391,11 @@ func (v *View) LogChanges() {
 		}
 		switch log := v.cfg.Log; {
 		case s.Node != v.cfg.Node:
-			if bridged := s.Via != 0 && s.Reached; bridged && (was.Via != s.Via || !was.Reached) {
+			bridged := s.Via != 0 && s.Reached
+			wasBridged := was.Via != 0 && was.Reached
+			if bridged && (was.Via != s.Via || !was.Reached) {
 				log.Warn("the link to a node is broken: sending through another node", "peer", s.Node, "via", s.Via)
-			} else if s.Via == 0 && s.Reached && was.Via != 0 && was.Reached {
+			} else if s.Via == 0 && s.Reached && wasBridged {
 				log.Info("the link to a node works again", "peer", s.Node)
 			}
 		case s.Slow && !was.Slow && !s.Withdrawn:
