@@ -30,16 +30,28 @@ func (c *CommitTimes) Record(now time.Time, commit, stored ids.LogIndex, limit t
 	if c.previous == 0 {
 		c.previous = commit
 	}
-	if n := len(c.samples); commit > stored &&
-		(n == 0 || commit > c.samples[n-1].index && now.Sub(c.samples[n-1].at) >= limit/commitSamples) {
+	if commit > stored && c.sampleDue(now, commit, limit) {
 		c.samples = append(c.samples, commitSample{commit, now})
 	}
 	obsolete := 0
-	for obsolete < len(c.samples) && (c.samples[obsolete].index <= stored ||
-		obsolete+1 < len(c.samples) && now.Sub(c.samples[obsolete+1].at) > limit) {
+	for obsolete < len(c.samples) {
+		isStored := c.samples[obsolete].index <= stored
+		nextExceedsLimit := obsolete+1 < len(c.samples) && now.Sub(c.samples[obsolete+1].at) > limit
+		if !isStored && !nextExceedsLimit {
+			break
+		}
 		obsolete++
 	}
 	c.samples = slices.Delete(c.samples, 0, obsolete)
+}
+
+// sampleDue reports whether the commit index and the time have both advanced far enough for another sample.
+func (c *CommitTimes) sampleDue(now time.Time, commit ids.LogIndex, limit time.Duration) bool {
+	if len(c.samples) == 0 {
+		return true
+	}
+	newest := c.samples[len(c.samples)-1]
+	return commit > newest.index && now.Sub(newest.at) >= limit/commitSamples
 }
 
 // Lag returns for how long, at least, a follower with the given last entry has lacked a committed entry.

@@ -107,7 +107,8 @@ func (d drainer) waitUntilSafeToStop(ctx context.Context) {
 func countDependent(img *metadata.Image, self ids.NodeID, of func(ids.NodeID) health.State) (count int) {
 	if slices.ContainsFunc(img.Brokers(), func(b *metadata.Broker) bool {
 		s := of(b.Node)
-		return (s.Stopping || s.Draining && !s.DiskFull) && !s.Fenced && b.Node != self
+		stopping := s.Stopping || s.Draining && !s.DiskFull
+		return stopping && !s.Fenced && b.Node != self
 	}) {
 		return 0
 	}

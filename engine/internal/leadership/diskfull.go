@@ -47,7 +47,8 @@ func (d *DiskWatcher) check(ctx context.Context) {
 		d.rounds++
 		// A mark whose request timed out may still be committed later.
 		self, known := d.cfg.Meta.Image().Broker(d.cfg.Meta.Node)
-		draining := d.marked || known && self.Draining && !self.Fenced
+		markCommitted := known && self.Draining && !self.Fenced
+		draining := d.marked || markCommitted
 		if !draining || d.rounds < roomRounds || d.cfg.Life.DrainPhase() != nil {
 			return
 		}

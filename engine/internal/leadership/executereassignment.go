@@ -204,7 +204,8 @@ func (m reassigner) observe(r ledReplica) {
 		subject: fmt.Sprintf("the move of %s/%d to the nodes %v", r.Name, r.Number, p.Target)}
 	// A running node opens a new replica only after it has copied the older records from a backup.
 	unopened := func(a replica.Progress) bool {
-		return a.Learner && a.Match == 0 && a.Silent > o.Silence && !m.Health.Of(r.NodeOf(a.ID)).Down()
+		emptyLearner := a.Learner && a.Match == 0
+		return emptyLearner && a.Silent > o.Silence && !m.Health.Of(r.NodeOf(a.ID)).Down()
 	}
 	o.busy = slices.ContainsFunc(o.awaited(), unopened) || m.awaitsCheckup(r, p, o.Next())
 	m.watch.observe(m.Log, time.Now(), &o)

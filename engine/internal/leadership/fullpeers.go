@@ -18,8 +18,12 @@ func WatchFullPeers(cfg *Config, wake lifecycle.Signal) *lifecycle.Loop {
 			full = nil
 			for _, b := range brokers {
 				s := cfg.Health.Of(b.Node)
-				if !s.Fenced && b.Node != cfg.Meta.Node &&
-					(s.DiskFull || s.Draining && (s.Reached && !s.Reports || slices.Contains(known, b.Node))) {
+				if s.Fenced || b.Node == cfg.Meta.Node {
+					continue
+				}
+				olderDyno := s.Reached && !s.Reports
+				drainsAsFull := s.Draining && (olderDyno || slices.Contains(known, b.Node))
+				if s.DiskFull || drainsAsFull {
 					full = append(full, b.Node)
 				}
 			}

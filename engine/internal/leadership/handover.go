@@ -50,9 +50,11 @@ func (h *HandOver) round(controller *groupView, led []ledReplica) {
 	}
 	img, budget := meta.Image(), transfersMax
 	for _, r := range led {
-		// The steps of a reassignment choose the leader themselves.
-		if p := r.Placement(img); p != nil && p.Target == nil && budget > 0 &&
-			h.transfer(r.Group, r.view, &r.Leadership, p.Replicas) {
+		p := r.Placement(img)
+		if p == nil || p.Target != nil { // the steps of a reassignment choose the leader themselves
+			continue
+		}
+		if budget > 0 && h.transfer(r.Group, r.view, &r.Leadership, p.Replicas) {
 			budget--
 		}
 	}
@@ -74,8 +76,11 @@ func (h *HandOver) transfer(g *multiraft.Group, v *groupView, l *hosting.Leaders
 	var to metadata.Replica
 	for _, m := range members {
 		// An older dyno would not know that this node is unfit, and would return the leadership.
-		if s := h.cfg.Health.Of(m.Node); s.Reports && s.Fit() && (to.ID == 0 || h.given[m.Node] < h.given[to.Node]) &&
-			isReady(g, v, m.ID) {
+		if s := h.cfg.Health.Of(m.Node); !s.Reports || !s.Fit() {
+			continue
+		}
+		fewestGiven := to.ID == 0 || h.given[m.Node] < h.given[to.Node]
+		if fewestGiven && isReady(g, v, m.ID) {
 			to = m
 		}
 	}

@@ -73,14 +73,15 @@ type isrRule struct {
 func (rule *isrRule) inSync(in []ids.NodeID, r ledReplica, before []ids.NodeID) []ids.NodeID {
 	v := r.view
 	times := &r.Leadership.Commits
-	stored := r.view.Commit
+	stored := v.Commit
 	for _, m := range v.Members {
 		stored = min(stored, m.Match)
 	}
 	times.Record(rule.now, v.Commit, stored, rule.lagTimeMax)
 	for _, m := range v.Members {
 		node := r.NodeOf(m.ID)
-		if m.Learner || node == 0 || rule.down(node) || m.Silent > rule.silence {
+		knownVoter := !m.Learner && node != 0
+		if !knownVoter || rule.down(node) || m.Silent > rule.silence {
 			continue
 		}
 		current := m.Match+CaughtUpLag >= v.Commit && (times.CaughtUp(m.Match) || len(before) == 0)

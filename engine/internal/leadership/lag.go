@@ -147,7 +147,8 @@ func (l *Lags) end(log *slog.Logger, complete bool) {
 	for _, c := range slices.SortedFunc(maps.Keys(l.changes), func(a, b isrChange) int {
 		return cmp.Or(cmp.Compare(a.node, b.node), cmp.Compare(a.reason, b.reason))
 	}) {
-		if sum := l.changes[c]; c.reason == backInSync {
+		sum := l.changes[c]
+		if c.reason == backInSync {
 			log.Info("replicas are in sync again", "peer", c.node, "partitions", sum.partitions, "one", sum.example)
 		} else {
 			log.Warn("replicas fell out of sync", "peer", c.node, "reason", c.reason, "partitions", sum.partitions,

@@ -37,7 +37,8 @@ func transferToPreferred(cfg *Config, led []ledReplica) {
 	img, budget := cfg.Meta.Image(), max(preferredMax, len(led)/preferredShare)
 	for _, r := range led {
 		p := r.Placement(img)
-		if p == nil || p.Target != nil || r.Leadership.Rounds() < preferredAfterRounds || budget == 0 {
+		settled := p != nil && p.Target == nil && r.Leadership.Rounds() >= preferredAfterRounds
+		if !settled || budget == 0 {
 			continue
 		}
 		first := p.Replicas[0]

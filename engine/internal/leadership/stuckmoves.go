@@ -49,7 +49,10 @@ type observedMove struct {
 func (m *observedMove) awaited() (list []replica.Progress) {
 	for _, candidates := range [][]ids.ReplicaID{m.Joining, m.Want} {
 		for _, p := range m.Progress {
-			if slices.Contains(candidates, p.ID) && p.ID != m.Self && (!m.CaughtUp(p.ID) || p.Match < m.Have.At) {
+			if !slices.Contains(candidates, p.ID) || p.ID == m.Self {
+				continue
+			}
+			if !m.CaughtUp(p.ID) || p.Match < m.Have.At {
 				list = append(list, p)
 			}
 		}
@@ -81,7 +84,8 @@ func (w *moveWatch) observe(log *slog.Logger, now time.Time, m *observedMove) {
 		at.stored += p.Match
 	}
 	known := w.moves[m.group]
-	if known == nil || known.subject != m.subject || known.position != at || m.busy {
+	unchanged := known != nil && known.subject == m.subject && known.position == at
+	if !unchanged || m.busy {
 		if known != nil {
 			problem.Clear(log, problem.OperationStuck, known.subject)
 		} else if w.moves == nil {

@@ -27,10 +27,12 @@ const (
 	fenceSelfTimeout = time.Second
 )
 
+func isResponsiveVoter(m replica.Progress) bool { return !m.Learner && m.Silent <= responsiveTicks }
+
 // mayLead reports whether a replica is a voter that answers and has nearly caught up.
 func (v *groupView) mayLead(id ids.ReplicaID) bool {
 	return slices.ContainsFunc(v.Members, func(m replica.Progress) bool {
-		return m.ID == id && !m.Learner && m.Silent <= responsiveTicks && m.Match+CaughtUpLag >= v.Commit
+		return m.ID == id && isResponsiveVoter(m) && m.Match+CaughtUpLag >= v.Commit
 	})
 }
 
@@ -43,7 +45,7 @@ func transferTarget(
 	best, equals := ids.LogIndex(0), []ids.ReplicaID(nil)
 	for _, m := range lead.Members {
 		switch match := min(m.Match+evenLag, lead.Commit); {
-		case m.ID == self || m.Learner || m.Silent > responsiveTicks || !eligible(m.ID):
+		case m.ID == self || !isResponsiveVoter(m) || !eligible(m.ID):
 		case m.Match+CaughtUpLag < lead.Commit:
 			wait = true
 		case equals == nil || match > best:
