@@ -207,7 +207,10 @@ func (c *Cleaner) survey(waiting []*hosting.Replica) []*hosting.Replica {
 			failed[r.Group.ID()] = f
 		}
 		hasRoomAgain := f != nil && errors.Is(f.err, replica.ErrDiskFull) && c.spareBytes() == math.MaxInt64
-		if !known[r] && (f == nil || time.Now().After(f.retry) || hasRoomAgain) {
+		if known[r] {
+			continue
+		}
+		if f == nil || time.Now().After(f.retry) || hasRoomAgain {
 			waiting = append(waiting, r)
 		}
 	}
@@ -268,7 +271,8 @@ func (c *Cleaner) advance(j *cleanJob, failedBefore bool) (done bool, err error)
 	if err := confirmStart(j.ctx, j.r); err != nil { // cleaning drops everything below the leader's log start
 		return false, err
 	}
-	if now := c.situation(j.r); j.round == nil {
+	now := c.situation(j.r)
+	if j.round == nil {
 		done, err = true, c.wholePass(j, now, failedBefore)
 	} else {
 		began, worked := time.Now(), c.workedBytes()
@@ -303,11 +307,20 @@ func (c *Cleaner) CleanIfDue(ctx context.Context, r *hosting.Replica, failedBefo
 	return err
 }
 
+// isFailure reports whether work on a replica has failed. An error is expected, and is no failure, if the work was
+// cancelled, the replica was removed, or the replica does not lead.
+func isFailure(ctx context.Context, r *hosting.Replica, err error) bool {
+	if err == nil {
+		return false
+	}
+	return ctx.Err() == nil && !r.Removed() && !errors.Is(err, replica.ErrNotLeader)
+}
+
 // noteResult records how a round has ended.
 func (c *Cleaner) noteResult(ctx context.Context, r *hosting.Replica, err error) {
 	previous := c.failed[r.Group.ID()]
 	delete(c.failed, r.Group.ID())
-	if err == nil || ctx.Err() != nil || r.Removed() || errors.Is(err, replica.ErrNotLeader) {
+	if !isFailure(ctx, r, err) {
 		return
 	}
 	if hosting.IsDamage(err) {

@@ -57,7 +57,9 @@ func (c *Cleaner) measureSpace(compacted []*hosting.Replica) {
 	s, mayBeRecent := space{walShare: c.walShare()}, make([]int64, len(compacted))
 	for i, r := range compacted {
 		needed, other := r.Reclaimable(r.Bytes())
-		s.needed, s.other, mayBeRecent[i] = s.needed+needed, s.other+other, min(other, r.Settings().SegmentBytes)
+		s.needed += needed
+		s.other += other
+		mayBeRecent[i] = min(other, r.Settings().SegmentBytes)
 		if compactsLate(r) {
 			s.margin += other
 		}
@@ -87,7 +89,9 @@ func (c *Cleaner) isFull(r *hosting.Replica) bool {
 
 // situation describes the present for the cleaning of a partition.
 func (c *Cleaner) situation(r *hosting.Replica) *partition.Situation {
-	clock, s, full := c.cfg.Clock.Clock(), c.space, c.isFull(r) // a clock that is behind must not date a tombstone
+	clock := c.cfg.Clock.Clock() // a clock that is behind must not date a tombstone
+	s := c.space
+	full := c.isFull(r)
 	now := &partition.Situation{PastMS: pastMS(c.cfg.Clock), NowMS: clock.Now + clock.Doubt.Milliseconds(),
 		StoredBytes: r.Bytes()}
 	if !r.CleansInSteps() {

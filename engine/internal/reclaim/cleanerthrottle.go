@@ -133,7 +133,9 @@ func (c *Cleaner) lags(r *hosting.Replica) bool {
 func (c *Cleaner) producerRate(due []*hosting.Replica) float64 {
 	l := &c.limits
 	lowered := c.configuredRate() < defaultCleanerRate
-	if !c.boundsPeak() || lowered || l.bytes == 0 || l.seconds == 0 || mutant.NeverThrottle.On() {
+	applies := c.boundsPeak() && !lowered
+	measured := l.bytes != 0 && l.seconds != 0
+	if !applies || !measured || mutant.NeverThrottle.On() {
 		return math.Inf(1)
 	}
 	// A partition's newest records are no excess, because the WAL has room for them. But they are to blame for their

@@ -120,7 +120,9 @@ func (j *cleanJob) settle(bytesMax int) error {
 	defer cancel()
 	for j.pendingBytes > max(bytesMax, 0) {
 		oldest := j.pending[0]
-		j.pending[0], j.pending, j.pendingBytes = submitted{}, j.pending[1:], j.pendingBytes-len(oldest.entry)
+		j.pending[0] = submitted{}
+		j.pending = j.pending[1:]
+		j.pendingBytes -= len(oldest.entry)
 		err := oldest.result.Wait(ctx)
 		if err == nil {
 			j.c.appended.Add(int64(len(oldest.entry)))

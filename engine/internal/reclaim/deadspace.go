@@ -58,7 +58,10 @@ func (o *Offloader) collect(ctx context.Context) error {
 	}
 	return errors.Join(earlier, o.collectUntil(thorough, o.cfg.Reserve, func() bool {
 		overBudget := o.cfg.BudgetBytes > 0 && o.cfg.WAL.Size()-o.pinned > o.cfg.BudgetBytes
-		return ctx.Err() != nil || (overBudget || o.cfg.Index.throttles()) && !o.cfg.WAL.Full()
+		if ctx.Err() != nil {
+			return true
+		}
+		return (overBudget || o.cfg.Index.throttles()) && !o.cfg.WAL.Full()
 	}))
 }
 

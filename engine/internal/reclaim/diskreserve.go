@@ -92,7 +92,11 @@ func (r *Reserve) Lend(write func() error) error {
 // does so only if a lack of disk space has stopped the WAL, the Offloader, the Sweeper or retention.
 func (o *Offloader) freeExpired() error {
 	reserve := o.cfg.Reserve
-	if reserve == nil || !reserve.wanted.Swap(false) && !o.failed && !o.cfg.WAL.Full() {
+	if reserve == nil {
+		return nil
+	}
+	lacksSpace := reserve.wanted.Swap(false) || o.failed || o.cfg.WAL.Full()
+	if !lacksSpace {
 		return nil
 	}
 	list := o.cfg.Replicas.List()

@@ -131,7 +131,11 @@ func (e *Eraser) Round(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		} else if err == nil {
-			e.due, e.ledger.DueMS, e.ledger.Replicas, e.unsaved, e.drained = time.Time{}, 0, maps.Clone(now), true, 0
+			e.due = time.Time{}
+			e.ledger.DueMS = 0
+			e.ledger.Replicas = maps.Clone(now)
+			e.unsaved = true
+			e.drained = 0
 			e.erasures.Add(1)
 		} else {
 			e.due = time.Now().Add(min(time.Since(time.UnixMilli(e.ledger.DueMS))+time.Second, eraseRetryMax))
@@ -155,8 +159,10 @@ func (e *Eraser) look() map[ids.GroupID]deletions {
 			d.LagMS = s.MaxCompactionLagMS
 		}
 		old, known := e.ledger.Replicas[g]
-		if d.LogStart > old.LogStart || d.Revision > old.Revision ||
-			d.Hollows && !old.Hollows && (d.LogStart > 0 || d.Revision > 0) {
+		deletedAny := d.LogStart > 0 || d.Revision > 0
+		deletedMore := d.LogStart > old.LogStart || d.Revision > old.Revision
+		beganHollowing := d.Hollows && !old.Hollows
+		if deletedMore || beganHollowing && deletedAny {
 			e.schedule(d.LagMS)
 		}
 		now[g] = d
@@ -196,7 +202,9 @@ func (e *Eraser) schedule(lagMS int64) {
 	}
 	due := time.Now().Add(wait)
 	if e.due.IsZero() || due.Before(e.due) && due.UnixMilli() < e.ledger.DueMS {
-		e.due, e.ledger.DueMS, e.unsaved = due, due.UnixMilli(), true
+		e.due = due
+		e.ledger.DueMS = due.UnixMilli()
+		e.unsaved = true
 	}
 }
 

@@ -237,7 +237,8 @@ func (o *Offloader) Round(ctx context.Context) error {
 func (o *Offloader) recountPinned() {
 	o.roundPinned, o.roundPinnedIndex = 0, 0
 	age, damaged := time.Since(o.pinnedAt), o.cfg.Replicas.DamagedCount()
-	if damaged != o.damagedCount || age > pinnedRecheck || age > refusingRecheck && o.cfg.Index.Refuses() {
+	outdated := damaged != o.damagedCount || age > pinnedRecheck
+	if outdated || age > refusingRecheck && o.cfg.Index.Refuses() {
 		o.damagedCount, o.pinned = damaged, 0
 		o.cfg.Index.setPinned(0)
 	}
@@ -264,7 +265,9 @@ func (o *Offloader) nextSegments(limit int) (segments []wal.SegmentInfo) {
 	}
 	for seq := uint64(0); len(segments) < min(limit, passSegmentsMax); {
 		seg, ok := o.cfg.WAL.Next(seq)
-		enough := bytes >= needed && indexNeeded <= 0 && (bytes >= wanted || bytes+seg.Bytes > allowed)
+		freesEnough := bytes >= needed && indexNeeded <= 0
+		passFull := bytes >= wanted || bytes+seg.Bytes > allowed
+		enough := freesEnough && passFull
 		if !ok || len(segments) > 0 && enough {
 			break
 		}

@@ -137,11 +137,14 @@ func (p *pass) finishGroup(group []*job) {
 		if j.err = p.stage(r, j.last, segmentRange{}); j.err != nil {
 			j.err = errors.Join(j.err, r.Files.Discard())
 		} else if r.Files.Staged().Index != r.Files.Last() {
-			due, logs, states = append(due, j), append(logs, r.Files), append(states, r.CheckpointState())
+			due = append(due, j)
+			logs = append(logs, r.Files)
+			states = append(states, r.CheckpointState())
 		}
 	}
 	for i, err := range store.CheckpointTogether(logs, states) {
-		if j := due[i]; err != nil {
+		j := due[i]
+		if err != nil {
 			j.err = err
 		} else {
 			j.replica.Moved(logs[i].Last())

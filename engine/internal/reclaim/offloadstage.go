@@ -138,7 +138,8 @@ func (o *Offloader) copyEntries(r *hosting.Replica, first, last ids.LogIndex, ob
 		for i := range list {
 			e := &list[i]
 			out[i] = store.Entry{Index: ids.LogIndex(e.Index), Term: ids.Term(e.Term), Type: e.Type, Data: e.Data}
-			if obsolete != nil && e.Type == 0 && obsolete.CoversEntry(out[i].Index, e.Data) && out[i].Check() == nil {
+			covered := obsolete != nil && e.Type == 0 && obsolete.CoversEntry(out[i].Index, e.Data)
+			if covered && out[i].Check() == nil {
 				out[i].Data = obsolete.Hollow(e.Data)
 			}
 			bytes += int64(len(out[i].Data))
@@ -181,10 +182,13 @@ func (o *Offloader) copyDamaged(r *hosting.Replica, index ids.LogIndex, damage e
 func (o *Offloader) skipExpired(r *hosting.Replica) error {
 	last, end, ok := r.Expired()
 	if mutant.SkipLive.On() {
-		last, end, ok = offloadable(r), r.Offsets().HighWatermark, true
+		last = offloadable(r)
+		end = r.Offsets().HighWatermark
+		ok = true
 	}
 	staged := r.Files.Staged()
-	if !ok || end <= staged.End || last <= staged.Index || last > offloadable(r) {
+	beyondFiles := end > staged.End && last > staged.Index
+	if !ok || !beyondFiles || last > offloadable(r) {
 		return nil
 	}
 	term, err := o.cfg.WAL.Term(r.Stream(), uint64(last))

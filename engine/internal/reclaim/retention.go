@@ -78,7 +78,7 @@ func (t *Retention) Round(ctx context.Context) {
 		}
 		if hosting.IsDiskFull(err) && t.Reserve != nil {
 			t.Reserve.wanted.Store(true)
-		} else if err != nil && ctx.Err() == nil && !r.Removed() && !errors.Is(err, replica.ErrNotLeader) {
+		} else if isFailure(ctx, r, err) {
 			t.logger.Warn("retention failed; will retry", "topic", r.Name, "partition", r.Number, "err", err)
 		} else {
 			return

@@ -124,7 +124,7 @@ func (s *Sweeper) sweepOnce(ctx context.Context) (busy bool) {
 			err = appendAbortedLists(ctx, r, status.Term)
 		}
 		switch {
-		case err == nil || ctx.Err() != nil || r.Removed() || errors.Is(err, replica.ErrNotLeader):
+		case !isFailure(ctx, r, err):
 		case hosting.IsDamage(err):
 			r.ReportDamage(err)
 		case hosting.IsDiskFull(err) && s.Reserve != nil:
@@ -393,9 +393,11 @@ func (s *Sweeper) hollow(r *hosting.Replica, o *partition.Obsolete, f store.File
 			}
 			return err
 		})
+		s.freed.Add(freed)
 		corrupt, _ := errors.AsType[*store.CorruptError](err)
-		switch s.freed.Add(freed); {
-		case corrupt != nil && corrupt.Entry > 0 && !damaged[corrupt.Entry] && len(damaged) < hollowDamagedMax:
+		newlyDamaged := corrupt != nil && corrupt.Entry > 0 && !damaged[corrupt.Entry]
+		switch {
+		case newlyDamaged && len(damaged) < hollowDamagedMax:
 			damage, damaged[corrupt.Entry] = err, true
 		case hosting.IsDiskFull(err) && !errors.Is(err, store.ErrFailed) && part > (f.Last-f.First)/hollowPartsMax+1:
 			part /= 2
