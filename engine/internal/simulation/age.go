@@ -134,7 +134,9 @@ func (r *ageRun) newCluster() (*cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	c.meters, c.diskLimits, c.configs = make(diskMeters, r.cfg.Nodes), r.scale.disk, aging.BrokerConfigs()
+	c.meters = make(diskMeters, r.cfg.Nodes)
+	c.diskLimits = r.scale.disk
+	c.configs = aging.BrokerConfigs()
 	c.limits = engine.Limits{MemoryBytes: memory.LimitMin, RetentionEvery: 500 * time.Millisecond}
 	c.configure = func(cfg *engine.Config) {
 		cfg.WAL.SegmentBytes, cfg.WAL.BudgetBytes = r.scale.segmentBytes, r.scale.budgetBytes

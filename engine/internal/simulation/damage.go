@@ -139,7 +139,8 @@ func (v *damager) damageBatch(p position, value string) (damaged *node) {
 		b := contentOf(disk, name)
 		start, end, base := findBatch(b, bytes.Index(b, []byte(value)), p.offset)
 		batch := position{p.part, base}
-		if end == 0 || n != v.unlucky && v.victims[batch] != nil && v.victims[batch] != n {
+		otherVictim := v.victims[batch] != nil && v.victims[batch] != n
+		if end == 0 || n != v.unlucky && otherVictim {
 			continue
 		}
 		if n != v.unlucky {
@@ -166,7 +167,9 @@ func findBatch(b []byte, at int, offset int64) (start, end int, base int64) {
 		last := base + int64(binary.BigEndian.Uint32(b[start+23:]))
 		// Without the record count, the bytes of a small producer id could pass for the start of a batch.
 		isHeader := b[start+16] == 2 && int64(binary.BigEndian.Uint32(b[start+57:])) == last-base+1
-		if isHeader && 0 <= base && base <= offset && offset <= last && at < end && end <= len(b) {
+		holdsOffset := 0 <= base && base <= offset && offset <= last
+		holdsValue := at < end && end <= len(b)
+		if isHeader && holdsOffset && holdsValue {
 			return start, end, base
 		}
 	}

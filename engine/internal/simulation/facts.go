@@ -142,10 +142,12 @@ func (f *facts) commit(gp groupPart, offset int64, number int32, member string, 
 	f.counts.Commits++
 	g := generation{gp, number}
 	was := f.commits[gp]
-	if _, known := f.owners[g]; offset >= was {
-	} else if evicted && !known && number > f.newest[gp] {
+	_, known := f.owners[g]
+	switch {
+	case offset >= was:
+	case evicted && !known && number > f.newest[gp]:
 		f.rewinds++
-	} else {
+	default:
 		f.t.expect(oneOwner, false, "%v: offset %d was accepted from %s in generation %d after the higher offset %d",
 			gp, offset, member, number, was)
 		offset = was

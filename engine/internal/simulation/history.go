@@ -175,7 +175,8 @@ func (h *history) checkView(v *view) {
 	}
 	for key, w := range last {
 		age, timed := v.finished.Sub(w.sent), !w.sent.Before(v.trustedFrom)
-		if v.topic == expiringTopic && w.value != nil && timed && age < retention {
+		withinRetention := timed && age < retention
+		if v.topic == expiringTopic && w.value != nil && withinRetention {
 			h.t.expect(retained, present[w] || w.offset >= v.logStart, "%v: %v has expired after %v", v, w, age)
 		}
 		switch {

@@ -192,8 +192,11 @@ func (f *lasting) slowNode() int {
 
 // spares reports whether the faults leave a leader and a majority of the replicas alone.
 func (f *lasting) spares(leader int, replicas []int) bool {
-	return !f.disturbsAllLinks() && !f.isSlow(leader) && leader != f.Full && f.connected(leader) &&
-		hasMajority(replicas, func(n int) bool { return f.linked(leader, n) && !f.isSlow(n) && n != f.Full })
+	healthy := func(n int) bool { return !f.isSlow(n) && n != f.Full }
+	if f.disturbsAllLinks() || !healthy(leader) || !f.connected(leader) {
+		return false
+	}
+	return hasMajority(replicas, func(n int) bool { return f.linked(leader, n) && healthy(n) })
 }
 
 // String names the faults.
@@ -220,7 +223,8 @@ func (f *lasting) set(c *cluster, on bool) {
 	}
 	if f.Full != 0 {
 		disk, room := c.nodes[f.Full-1].currentDisk(), int64(diskBytes)
-		if free, _ := disk.Free(dataDir); on {
+		free, _ := disk.Free(dataDir)
+		if on {
 			room -= free
 		}
 		disk.SetRoom(room)
@@ -240,7 +244,8 @@ func (f *lasting) set(c *cluster, on bool) {
 		}
 		c.net.SetLink(n, link)
 	}
-	if from, to := f.Stale[0], f.Stale[1]; from != 0 {
+	if f.Stale[0] != 0 {
+		from, to := f.Stale[0], f.Stale[1]
 		reached := to
 		if on {
 			reached = f.all()[slices.IndexFunc(f.all(), func(n int) bool { return n != from && n != to })]
@@ -266,7 +271,8 @@ func (f *lasting) hold(ctx context.Context, c *cluster, rng *rand.Rand) {
 		c.net.SetWindow(f.Window)
 		defer c.net.SetWindow(memnet.DefaultWindow)
 	}
-	if a, b := f.Swapped[0], f.Swapped[1]; a != 0 {
+	if f.Swapped[0] != 0 {
+		a, b := f.Swapped[0], f.Swapped[1]
 		for _, n := range f.all() {
 			c.net.Misdirect(n, a, b)
 			c.net.Misdirect(n, b, a)

@@ -372,9 +372,11 @@ func (p *progressRun) checkLatencies(settled time.Time) {
 	f, end := &p.faults, time.Now().Add(-time.Second)
 	for i, replicas := range p.replicas {
 		from := p.began
-		switch others := replicas[1:]; {
+		others := replicas[1:]
+		leaderStaysSlow := replicas[0] == f.slowNode() && !f.Intermittent
+		switch {
 		case f.spares(replicas[0], replicas):
-		case replicas[0] == f.slowNode() && !f.Intermittent && len(others) > 0 && f.spares(others[0], replicas):
+		case leaderStaysSlow && len(others) > 0 && f.spares(others[0], replicas):
 			from = settled
 		default:
 			continue

@@ -153,7 +153,9 @@ func (r *run) withCluster(nodes, started int, configs map[string]string, f func(
 		return err
 	}
 	defer r.c.close()
-	r.c.configs, r.c.limits.RetentionEvery, r.c.diskLimits = configs, time.Second, diskLimitsOf(r.cfg.Seed)
+	r.c.configs = configs
+	r.c.limits.RetentionEvery = time.Second
+	r.c.diskLimits = diskLimitsOf(r.cfg.Seed)
 	if err := r.c.serve(r.timeout(), r.c.founders[:started]); err != nil {
 		return fmt.Errorf("first start of the cluster failed: %w", err)
 	}

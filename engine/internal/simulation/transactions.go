@@ -177,7 +177,8 @@ func (p *producer) runTransactions(ctx context.Context) error {
 			sleep.For(ctx, between(p.rng, 0, 100*time.Millisecond))
 			err = p.sendRandom(ctx)
 		}
-		if left == 0 || ctx.Err() != nil || err != nil && p.old { // a failed batch could arrive in the next transaction
+		mayArriveLate := err != nil && p.old // a failed batch could arrive in the next transaction
+		if left == 0 || ctx.Err() != nil || mayArriveLate {
 			return err
 		}
 		switch fate := p.rng.IntN(200); {
