@@ -337,7 +337,8 @@ func readMeta(disk vfs.FS, dir, name string) (Meta, error) {
 		return m, fmt.Errorf("%w: %s has format %d, and this dyno reads formats up to %d; start the newer dyno",
 			ErrNewer, dir, m.Format, FormatRecovered)
 	}
-	if m.Format < FormatFirst || m.ClusterID == "" || m.NodeID <= 0 || m.Directory == "" || m.Life < 0 {
+	identified := m.ClusterID != "" && m.NodeID > 0 && m.Directory != ""
+	if m.Format < FormatFirst || !identified || m.Life < 0 {
 		return m, fmt.Errorf("%w: %s in %s lacks the cluster id or the node id", ErrForeign, MetaFile, dir)
 	}
 	return m, nil

@@ -24,8 +24,11 @@ func (i Identity) Known() bool { return i != Identity{} }
 
 // Conflicts reports whether the two identities are known to belong to different clusters.
 func (i Identity) Conflicts(o Identity) bool {
-	return i.Known() && o.Known() &&
-		(i.CreatedMS != o.CreatedMS || i.Unique != "" && o.Unique != "" && i.Unique != o.Unique)
+	if !i.Known() || !o.Known() {
+		return false
+	}
+	uniqueDiffers := i.Unique != "" && o.Unique != "" && i.Unique != o.Unique
+	return i.CreatedMS != o.CreatedMS || uniqueDiffers
 }
 
 // Merge returns i with its unknown parts taken from o. If the identities conflict, it returns i.

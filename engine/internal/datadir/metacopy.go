@@ -21,7 +21,8 @@ const metaCopyFile = "meta.copy.json"
 func ReadMeta(disk vfs.FS, dir string) (Meta, error) {
 	m, err := readMeta(disk, dir, MetaFile)
 	c, copyErr := readMeta(disk, dir, metaCopyFile)
-	outdated := err == nil && c.ClusterID == m.ClusterID && c.NodeID == m.NodeID && c.replica() > m.replica()
+	sameNode := c.ClusterID == m.ClusterID && c.NodeID == m.NodeID
+	outdated := err == nil && sameNode && c.replica() > m.replica()
 	if copyErr == nil && (outdated || errors.Is(err, ErrUnformatted)) {
 		return c, nil
 	}

@@ -69,7 +69,8 @@ func (m *Manager) configuredNodes() (nodes []ids.NodeID) {
 // admitted decides from the other nodes' Hello responses whether this node may join. The result ok is valid only if err
 // is nil.
 func (m *Manager) admitted(answers []answer) (ok bool, err error) {
-	confirmed, unsure, empty := false, false, 1 // the count of nodes with empty logs includes this node
+	var confirmed, unsure bool
+	empty := 1 // the count of nodes with empty logs includes this node
 	var foreign error
 	for _, a := range answers {
 		foreign = cmp.Or(foreign, foreignError(a.err))

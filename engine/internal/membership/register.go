@@ -112,12 +112,13 @@ func (m *Manager) CheckRegistration(ctx context.Context) {
 	var failed error
 	defer func() { problem.Attempt(m.Log, problem.TaskFailing, "register again", failed) }()
 	self, registered := img.Broker(m.Dir.Node)
+	fenced := registered && self.Fenced
 	switch err := m.Meta.CheckMember(img); {
 	case err != nil:
 		m.Life.Fail(err)
 	case img.IsLeaving(m.Dir.Node):
 		m.failIfRemoved(ctx)
-	case registered && self.Fenced && m.Life.DrainPhase() == nil && m.Meta.Controller() != 0:
+	case fenced && m.Life.DrainPhase() == nil && m.Meta.Controller() != 0:
 		if failed = m.Reregister(ctx); failed != nil {
 			m.Log.Warn("this node is fenced and could not register again; retrying", "err", failed)
 		}

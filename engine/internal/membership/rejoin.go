@@ -54,7 +54,9 @@ func (m *Manager) Rejoin(log *wal.Log, damage error) (reopen bool, err error) {
 		return m.rejoinRolledBack()
 	}
 	empty := damage == nil && len(log.Streams()) == 0
-	if meta := m.Dir.Meta(); damage == nil && (!meta.Rejoin || meta.Place != nil && !empty) {
+	meta := m.Dir.Meta()
+	readmitted := meta.Place != nil && !empty
+	if damage == nil && (!meta.Rejoin || readmitted) {
 		return false, nil
 	}
 	return m.rejoin(empty, damage, func(context.Context) bool { return false })

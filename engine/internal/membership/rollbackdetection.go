@@ -106,8 +106,11 @@ func (m *Manager) LoadMarks() {
 	var marks map[ids.NodeID]admin.Mark
 	var file storedMarks
 	b, err := datadir.ReadFile(m.Dir.FS, path.Join(m.Dir.Path, marksFile))
-	if err == nil && json.Unmarshal(b, &file) == nil && file.Format == marksFormat && file.Sum == hash(file.Marks) &&
-		json.Unmarshal(file.Marks, &marks) == nil {
+	if err != nil || json.Unmarshal(b, &file) != nil {
+		return
+	}
+	intact := file.Format == marksFormat && file.Sum == hash(file.Marks)
+	if intact && json.Unmarshal(file.Marks, &marks) == nil {
 		maps.Copy(m.witness.marks, marks)
 	}
 }
@@ -140,14 +143,20 @@ func (m *Manager) testimony(node ids.NodeID) *admin.Testimony {
 		RolledBack: w.found != nil || m.Dir.Meta().RolledBack()}
 }
 
+// isCurrentLog reports whether logID identifies the attached WAL, and that WAL belongs to the given directory id. The
+// caller holds w.mu.
+func (w *witness) isCurrentLog(logID uint64, directory string) bool {
+	return w.log != nil && logID == w.logID && w.logID == hash([]byte(directory))
+}
+
 // checkTestimony compares the WAL with the first testimony of a node. The testimony of an older dyno is nil.
 func (m *Manager) checkTestimony(node ids.NodeID, t *admin.Testimony) {
 	w, meta := &m.witness, m.Dir.Meta()
 	var err error
 	w.mu.Lock()
 	known := meta.RolledBack() || m.floors.Load() != nil
-	if t != nil && !known && !w.cleared[node] && w.log != nil && t.Seen.Log == w.logID &&
-		w.logID == hash([]byte(meta.Directory)) && w.log.Lacked(wal.Position(t.Seen.Position)) {
+	unchecked := t != nil && !known && !w.cleared[node]
+	if unchecked && w.isCurrentLog(t.Seen.Log, meta.Directory) && w.log.Lacked(wal.Position(t.Seen.Position)) {
 		err = fmt.Errorf("%w: node %d has seen the WAL synced up to %v, which the WAL lacks", ErrRolledBack, node,
 			wal.Position(t.Seen.Position))
 	}

@@ -29,7 +29,8 @@ func (m *Manager) lastRecovery() ids.ReplicaID {
 func (m *Manager) hasGivenUp(h admin.Hello) bool {
 	img := m.Meta.Image()
 	b, known := img.Broker(h.Node)
-	return img.Cluster.Since > h.Testimony.Recovery && (img.Stranger(h.Node) || known && b.Directory != h.Directory)
+	replaced := known && b.Directory != h.Directory
+	return img.Cluster.Since > h.Testimony.Recovery && (img.Stranger(h.Node) || replaced)
 }
 
 func givenUpError(survivor ids.NodeID) error {

@@ -49,7 +49,9 @@ func (g *gate) adopt(id datadir.Identity) {
 func (g *gate) confirmAndAdopt(ctx context.Context, peer greeting, accepted bool) error {
 	answers, older := g.survey(ctx)
 	silent := g.recordSilence(answers, older) >= silenceTimeout
-	confirmed := accepted && g.cfg.Dir.Meta().Rejoin && silent || older && peer.Identity.Unique == ""
+	rejoinsUnanswered := accepted && g.cfg.Dir.Meta().Rejoin && silent
+	olderAllowed := older && peer.Identity.Unique == ""
+	confirmed := rejoinsUnanswered || olderAllowed
 	for _, a := range answers {
 		if a.Identity.Conflicts(peer.Identity) {
 			return fmt.Errorf("%w: node %d belongs to the cluster %v, but node %d belongs to the cluster %v; an "+

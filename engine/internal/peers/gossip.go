@@ -11,7 +11,9 @@ import (
 // startGossip begins to exchange addresses and state with the other nodes.
 func (p *Peers) startGossip() (err error) {
 	self, dir := p.cfg.Self, p.cfg.Dir
-	self.Cluster, self.Node, self.Directory = dir.ClusterName(), dir.Node, dir.Meta().Directory
+	self.Cluster = dir.ClusterName()
+	self.Node = dir.Node
+	self.Directory = dir.Meta().Directory
 	p.Gossip, err = gossip.Start(gossip.Config{
 		Self: self, Listener: p.mux.gossip, Dial: p.Dial, Seeds: p.seeds, Load: p.measureLoad, Changed: p.MemberChanged,
 		ProbeInterval: p.cfg.ProbeInterval, NewsInterval: p.cfg.NewsInterval, Log: p.cfg.Log,

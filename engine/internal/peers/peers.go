@@ -196,8 +196,11 @@ func (p *Peers) startGRPC(l net.Listener) error {
 // Otherwise this node may have missed that the other node has joined or rejoined, and that node may lead the metadata.
 func (p *Peers) Addr(id ids.NodeID) (string, bool) {
 	b, known := p.cfg.Image().Broker(id)
-	if m, ok := p.Gossip.Lookup(id); ok && (!known || m.Directory == b.Directory || !p.Gossip.Runs(id, b.Directory)) {
-		return m.Peer, true
+	if m, ok := p.Gossip.Lookup(id); ok {
+		duplicate := known && m.Directory != b.Directory && p.Gossip.Runs(id, b.Directory)
+		if !duplicate {
+			return m.Peer, true
+		}
 	}
 	if known && b.Raft != "" {
 		return b.Raft, true

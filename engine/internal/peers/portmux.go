@@ -52,7 +52,9 @@ func isProtocol(first string) bool {
 func newPortMux(base net.Listener, g *gate, refuse func(net.Conn)) *portMux {
 	ctx, stop := context.WithCancel(context.Background())
 	m := &portMux{base: base, cfg: g.cfg, gate: g, stop: stop, refuse: refuse, open: map[net.Conn]bool{}}
-	m.frames, m.gossip, m.grpc = newMuxListener(base.Addr()), newMuxListener(base.Addr()), newMuxListener(base.Addr())
+	m.frames = newMuxListener(base.Addr())
+	m.gossip = newMuxListener(base.Addr())
+	m.grpc = newMuxListener(base.Addr())
 	m.wg.Go(func() { m.accept(ctx) })
 	return m
 }
