@@ -30,16 +30,18 @@ type replicaHistory struct {
 // next returns the history with one more sample. It may read the disk.
 func (h replicaHistory) next(p *partition.Partition) replicaHistory {
 	copy(h.ends[1:], h.ends[:])
-	if o := p.Offsets(); p.Plain() {
+	o := p.Offsets()
+	if p.Plain() {
 		h.ends[0], h.stable = o.LastStable, o.LastStable
 	} else if end, err := p.RecordsEnd(max(h.stable, o.LogStart), o.LastStable); err == nil {
 		h.ends[0], h.stable = min(max(h.ends[0], end), o.LastStable), o.LastStable
 	}
 	producer, first, open := p.OldestOpen()
-	if now := (admin.Blocker{Producer: producer, First: first}); !open {
+	blocker := admin.Blocker{Producer: producer, First: first}
+	if !open {
 		h.blockerSince = time.Time{}
-	} else if now != h.blocker || h.blockerSince.IsZero() {
-		h.blocker, h.blockerSince = now, time.Now()
+	} else if blocker != h.blocker || h.blockerSince.IsZero() {
+		h.blocker, h.blockerSince = blocker, time.Now()
 	}
 	return h
 }

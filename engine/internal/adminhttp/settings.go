@@ -26,8 +26,8 @@ func (s *Server) sharedSettings() map[string]string {
 	view := s.Meta.Configs()
 	view.BatchBytesMax = 0
 	for _, v := range view.BrokerConfigs() {
-		if (v.Source == metadata.SourceStatic || v.Source == metadata.SourceDefault) && !v.Key.NoEffect &&
-			!slices.Contains(machineKeys, v.Key.Name) {
+		static := v.Source == metadata.SourceStatic || v.Source == metadata.SourceDefault
+		if static && !v.Key.NoEffect && !slices.Contains(machineKeys, v.Key.Name) {
 			settings[v.Key.Name] = strings.ToLower(strings.ReplaceAll(v.Value, " ", ""))
 		}
 	}

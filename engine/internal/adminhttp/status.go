@@ -108,7 +108,8 @@ func (n *Parts) LoadMeter() func() gossip.Load {
 		if !lastAt.IsZero() {
 			out.InBytes = int64(float64(bytes-lastBytes) / now.Sub(lastAt).Seconds())
 		}
-		lastBytes, lastAt, out.DiskFree = bytes, now, max(0, n.Dir.Free())
+		lastBytes, lastAt = bytes, now
+		out.DiskFree = max(0, n.Dir.Free())
 		return out
 	}
 }

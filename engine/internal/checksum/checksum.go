@@ -170,8 +170,11 @@ func (n Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	p := number("partition", -2)
 	from := number("from", -1)
 	to := number("to", -1)
-	generation, part := number("generation", 0), number("part", 0)
-	if p < 0 || p > math.MaxInt32 || from < -1 || to < -1 || generation < 0 || part < 0 || r.FormValue("topic") == "" {
+	generation := number("generation", 0)
+	part := number("part", 0)
+	badPartition := r.FormValue("topic") == "" || p < 0 || p > math.MaxInt32
+	badRange := from < -1 || to < -1 || part < 0
+	if badPartition || badRange || generation < 0 {
 		http.Error(w, "want topic=NAME and partition=N, and from and to as offsets", http.StatusBadRequest)
 		return
 	}

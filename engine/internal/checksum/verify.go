@@ -96,8 +96,11 @@ func comparePartition(ctx context.Context, client *http.Client, at map[ids.NodeI
 		query := url.Values{"topic": {p.Topic}, "partition": {strconv.Itoa(int(p.Partition))}}
 		if first { // the search for damage would make the later attempts slower, and so more likely to fail
 			query.Set("damage", "1")
-		} else if query.Set("part", strconv.Itoa(partBytes)); done != nil {
-			query.Set("from", strconv.FormatInt(int64(done[0].To), 10))
+		} else {
+			query.Set("part", strconv.Itoa(partBytes))
+			if done != nil {
+				query.Set("from", strconv.FormatInt(int64(done[0].To), 10))
+			}
 		}
 		out, problems := collectChecksums(ctx, client, at, p, query)
 		slices.SortFunc(out.Replicas, func(a, b Checksum) int { return int(a.Node - b.Node) })
@@ -107,7 +110,8 @@ func comparePartition(ctx context.Context, client *http.Client, at map[ids.NodeI
 					first.Node, r.Node, r.From, r.To))
 			}
 		}
-		switch out.Compacting = out.Compacting && len(problems) == 0; {
+		out.Compacting = out.Compacting && len(problems) == 0
+		switch {
 		case out.Compacting && attempt < compareAttemptsMax:
 			continue
 		case out.Compacting:
@@ -171,6 +175,8 @@ func collectChecksums(ctx context.Context, client *http.Client, at map[ids.NodeI
 		if _, unreachable := errors.AsType[net.Error](err); unreachable {
 			at[node] = ""
 		}
+		differs := len(out.Replicas) > 0 && !sum.equals(out.Replicas[0])
+		interrupted := changed || sum.Changed // by log compaction, on this replica or on an earlier replica
 		switch refusal, _ := errors.AsType[*statusError](err); {
 		case refusal.lacksRecords() && !slices.Contains(p.ISR, node):
 			out.Copying = append(out.Copying, node)
@@ -188,11 +194,10 @@ func collectChecksums(ctx context.Context, client *http.Client, at map[ids.NodeI
 			}
 			out.Damage[node] = sum.Damage
 			problems = append(problems, fmt.Sprintf("node %d has damaged data", node))
-		case len(out.Replicas) > 0 && !sum.equals(out.Replicas[0]) &&
-			(changed || sum.Changed || sum.Generation != out.Replicas[0].Generation):
+		case differs && (interrupted || sum.Generation != out.Replicas[0].Generation):
 			out.Compacting = true
 		default:
-			changed = changed || sum.Changed
+			changed = interrupted
 			if query.Has("part") { // the other replicas must read the whole part
 				query.Set("part", strconv.Itoa(math.MaxInt))
 			}

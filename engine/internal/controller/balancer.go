@@ -77,7 +77,8 @@ func (b *balancer) round(closing context.Context) {
 	ctx, cancel := context.WithTimeout(closing, balanceTimeout)
 	defer cancel()
 	plan, err := b.rebalance(ctx, admin.Rebalance{Empty: gone}, true)
-	if err == nil && (len(joined) > 0 || len(gone) > 0 && img.Level() >= metadata.LevelSites) {
+	replacesVoters := len(gone) > 0 && img.Level() >= metadata.LevelSites
+	if err == nil && (len(joined) > 0 || replacesVoters) {
 		_, err = b.Meta.Change(ctx, &metadata.Rebalanced{Nodes: joined})
 	}
 	if err == nil {
@@ -122,8 +123,7 @@ func (b *balancer) changedNodes(img *metadata.Image, now time.Time, limit time.D
 			delete(b.evacuatedWith, br.Node)
 		case !known:
 			b.fencedSince[br.Node] = now
-		case b.evacuatedWith[br.Node] < eligible && now.Sub(since) >= limit &&
-			(len(img.HeldBy(br.Node)) > 0 || img.Votes(br.Node)):
+		case b.evacuatedWith[br.Node] < eligible && now.Sub(since) >= limit && holdsOrVotes(img, br.Node):
 			gone = append(gone, br.Node)
 		}
 		if br.New && br.Taking() {
@@ -131,6 +131,11 @@ func (b *balancer) changedNodes(img *metadata.Image, now time.Time, limit time.D
 		}
 	}
 	return gone, joined
+}
+
+// holdsOrVotes reports whether a node holds a replica of a partition or is a metadata voter.
+func holdsOrVotes(img *metadata.Image, node ids.NodeID) bool {
+	return len(img.HeldBy(node)) > 0 || img.Votes(node)
 }
 
 // groupsTopicShort returns the number of nodes that accept replicas, if an internal topic has too few replicas

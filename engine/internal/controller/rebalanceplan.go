@@ -70,7 +70,10 @@ func Moving(img *metadata.Image) (count int) {
 	for _, t := range img.Topics() {
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
-			if p.Target != nil && !stuck(img, p) && (p.Base != nil || slices.ContainsFunc(p.Lost, up)) {
+			if p.Target == nil || stuck(img, p) {
+				continue
+			}
+			if p.Base != nil || slices.ContainsFunc(p.Lost, up) {
 				count++
 			}
 		}
@@ -140,7 +143,8 @@ func (l *layout) topicsLeftOn(node ids.NodeID, moves []placement.Move) string {
 	}
 	topics := map[string]string{}
 	for i, p := range placed {
-		if name := l.names[i].topic.Name; slices.Contains(p.Nodes, node) {
+		if slices.Contains(p.Nodes, node) {
+			name := l.names[i].topic.Name
 			topics[name] = fmt.Sprintf("topic %s (replication factor %d)", name, len(p.Nodes))
 		}
 	}
@@ -223,7 +227,8 @@ func (l *layout) checkRacks(moves []placement.Move, empty []ids.NodeID) error {
 					last = n
 				}
 			}
-			if name := l.names[m.Partition]; last != 0 && len(after) < len(before) {
+			if last != 0 && len(after) < len(before) {
+				name := l.names[m.Partition]
 				return fmt.Errorf("%w: without node %d of rack %q, %s-%d would be on fewer racks or sites: "+
 					"first add or start a node in that rack, or use --fewer-racks",
 					ErrRebalance, last, racks[last], name.topic.Name, name.partition)

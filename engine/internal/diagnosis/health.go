@@ -169,8 +169,7 @@ func assess(f *facts) *Health {
 }
 
 func (a *assessment) checkMajority() {
-	voters := 0
-	running := 0
+	var voters, running int
 	elected := false
 	for id, r := range a.answers {
 		if errors.Is(r.err, errNotAsked) {
@@ -241,7 +240,9 @@ func (a *assessment) checkNode(id ids.NodeID) {
 			cmp.Or(r.LogLoss, "it was damaged"))
 	}
 	n.DiskLow = a.checkDisk(id, r)
-	a.Partial = a.Partial || n.State != stateAdded && (r.older() || !r.serving())
+	if n.State != stateAdded && (r.older() || !r.serving()) {
+		a.Partial = true
+	}
 	a.Nodes = append(a.Nodes, n)
 }
 
@@ -284,8 +285,8 @@ func (a *assessment) lastHeard(id ids.NodeID) string {
 func (a *assessment) diskUse(r *answer) string {
 	text := fmt.Sprintf("%s of %s are free.", formatBytes(r.Disk.FreeBytes), formatBytes(r.Disk.SizeBytes))
 	sum := r.topicBytes()
-	largest := ""
-	most := int64(0)
+	var largest string
+	var most int64
 	for _, local := range r.Topics {
 		if t, ok := a.image.TopicByID(local.ID); ok && local.Bytes > most {
 			largest, most = t.Name, local.Bytes

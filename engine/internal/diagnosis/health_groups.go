@@ -68,9 +68,10 @@ func addPosition(g *GroupHealth, p coordinator.Position, ends admin.Ends) {
 	} else if g.Lag >= 0 {
 		g.Lag += max(0, int64(led.End-p.Offset)-led.Trailing)
 	}
-	stuck := p.Offset < led.OldEnd && p.IdleMS >= stuckAfter.Milliseconds() &&
-		(p.Members > 0 || p.IdleMS < abandonedAfter.Milliseconds())
-	if idle := max(0, p.IdleMS/1000); stuck && len(g.Stuck) == 0 {
+	inUse := p.Members > 0 || p.IdleMS < abandonedAfter.Milliseconds()
+	stuck := inUse && p.Offset < led.OldEnd && p.IdleMS >= stuckAfter.Milliseconds()
+	idle := max(0, p.IdleMS/1000)
+	if stuck && len(g.Stuck) == 0 {
 		g.IdleSeconds = idle
 	} else if stuck || len(g.Stuck) == 0 {
 		g.IdleSeconds = min(g.IdleSeconds, idle)

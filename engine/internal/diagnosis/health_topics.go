@@ -72,10 +72,8 @@ func (a *assessment) checkTopics() {
 
 // checkPartitions checks the partitions of one topic. leaders holds the nodes that report leading them.
 func (a *assessment) checkPartitions(t *metadata.Topic, out *TopicHealth, leaders map[ids.Partition]ids.NodeID) {
-	minInSync := 0
-	tooFew := 0
-	refusing := 0
-	refusal := ""
+	var minInSync, tooFew, refusing int
+	var refusal string
 	if a.configs != nil {
 		settings := a.configs.TopicSettings(t)
 		minInSync, out.CleanupPolicy = settings.MinInsyncReplicas, cleanupPolicy(&settings)

@@ -13,7 +13,10 @@ const groupNameBytesMax = 200
 // displayName makes a group's name or a transactional id safe for JSON, metric labels and terminals. Clients may choose
 // any bytes. An unusual name is quoted as in Go instead of being cleaned, so that different names stay different.
 func displayName(name string) string {
-	unusual := func(r rune) bool { return r < ' ' || r > '~' || r == '"' || r == '\\' }
+	unusual := func(r rune) bool {
+		printableASCII := ' ' <= r && r <= '~'
+		return !printableASCII || r == '"' || r == '\\'
+	}
 	if name != "" && len(name)+len(`""`) <= groupNameBytesMax && !strings.ContainsFunc(name, unusual) {
 		return name // without an allocation, because a scrape passes all groups
 	}

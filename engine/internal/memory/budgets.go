@@ -122,7 +122,9 @@ func (n Node) fixedBudgets() Budgets {
 // sizeBuffers gives each buffer its share of a percentage of the limit.
 func (n Node) sizeBuffers(b *Budgets, percent int64) {
 	share, workers := n.shares(percent), int64(b.Workers)
-	b.BufferPercent, b.Tail, b.Keys = percent, cmp.Or(n.TailBytes, share(8, 128<<20)), share(16, unbounded)
+	b.BufferPercent = percent
+	b.Tail = cmp.Or(n.TailBytes, share(8, 128<<20))
+	b.Keys = share(16, unbounded)
 	// The largest request must get its turn beside a connection that has all its requests in flight.
 	b.Requests = max(share(8, 1<<30), min(1<<30, b.Request+max(b.ConnectionRequests, b.Request/2*percent/100)))
 	b.Acks0Requests, b.Sort = share(32, 16<<20), max(1<<20, share(64, 8<<20))

@@ -29,7 +29,10 @@ func LimitQueues(o PoolOwner, bytes int64) { o.pool().max = bytes }
 // take charges the bytes with which a queue would reach the given size, and reports whether they fit.
 func (p *QueuePool) take(bytes, queueBytes int64) bool {
 	used, kept := p.used.Add(bytes), p.max/keptShare
-	if used <= p.max-kept || p.max == 0 || used <= p.max && queueBytes <= kept/p.queues.Load() {
+	if p.max == 0 || used <= p.max-kept {
+		return true
+	}
+	if used <= p.max && queueBytes <= kept/p.queues.Load() { // the queue stays within its share of the kept bytes
 		return true
 	}
 	p.used.Add(-bytes)

@@ -65,8 +65,8 @@ func MinSites(v metadata.View, t *metadata.Topic) int {
 func SitesToSpan(v metadata.View, t *metadata.Topic) int {
 	sites := MinSites(v, t)
 	_, transactions := v.Image.Topic(txn.Topic)
-	if transactions && hosting.IsInternal(t.Name) && t.Configs[metadata.MinSitesKey] == "" &&
-		v.Image.Level() >= metadata.LevelBudgets {
+	inheritsSites := transactions && hosting.IsInternal(t.Name) && t.Configs[metadata.MinSitesKey] == ""
+	if inheritsSites && v.Image.Level() >= metadata.LevelBudgets {
 		for _, other := range v.Image.Topics() {
 			if !hosting.IsInternal(other.Name) {
 				sites = max(sites, MinSites(v, other))

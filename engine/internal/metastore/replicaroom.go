@@ -36,7 +36,9 @@ func (r *replicaRoom) update(img *metadata.Image) {
 	for before, after := range img.ChangedTopics(r.counted) {
 		r.count(before, -1)
 		r.count(after, 1)
-		changed = changed || before == nil || after == nil || len(before.Partitions) != len(after.Partitions)
+		if before == nil || after == nil || len(before.Partitions) != len(after.Partitions) {
+			changed = true
+		}
 	}
 	if changed {
 		r.version++
@@ -168,7 +170,10 @@ func countAdded(added map[ids.NodeID]int, img *metadata.Image, rec metadata.Reco
 // joiningNodes returns the nodes to which a move adds a replica that is not exempt.
 func joiningNodes(img *metadata.Image, move metadata.PartitionNodes) []ids.NodeID {
 	t, ok := img.TopicByID(move.Topic)
-	if !ok || hosting.IsInternal(t.Name) || move.Partition < 0 || int(move.Partition) >= len(t.Partitions) {
+	if !ok || hosting.IsInternal(t.Name) {
+		return nil
+	}
+	if move.Partition < 0 || int(move.Partition) >= len(t.Partitions) {
 		return nil
 	}
 	holds := func(node ids.NodeID) bool { return t.Partitions[move.Partition].On(node) != 0 }

@@ -44,8 +44,8 @@ func (c *Reconciler) nextScope(img *metadata.Image, full bool) (s scope) {
 // affectsReplicas reports whether a topic has changed in more than its leaders and in-sync sets.
 func affectsReplicas(before, after *metadata.Topic) bool {
 	samePlacement := func(a, b metadata.Partition) bool {
-		return slices.Equal(a.Replicas, b.Replicas) && slices.Equal(a.Initial, b.Initial) &&
-			a.Since == b.Since && a.Wanted == b.Wanted
+		sameMembers := slices.Equal(a.Replicas, b.Replicas) && slices.Equal(a.Initial, b.Initial)
+		return sameMembers && a.Since == b.Since && a.Wanted == b.Wanted
 	}
 	return !maps.Equal(before.Configs, after.Configs) ||
 		!slices.EqualFunc(before.Partitions, after.Partitions, samePlacement)

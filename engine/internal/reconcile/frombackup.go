@@ -87,7 +87,8 @@ func (c *copier) delays(s hosting.Spec, id ids.ReplicaID) bool {
 			return true
 		}
 	}
-	if c.Backup == nil || c.Client == nil || c.failed.Load() || isInitialMember(s.Placement, id) {
+	canCopy := c.Backup != nil && c.Client != nil && !c.failed.Load()
+	if !canCopy || isInitialMember(s.Placement, id) {
 		return false
 	}
 	if _, known := c.Storage.WAL.Info(uint64(group)); known { // the replica has voted or has records
@@ -288,7 +289,9 @@ func ServeOutline(
 		}
 		out.Sample = b[0][:partition.HeadBytes]
 	}
-	out.After, out.Last, out.State = admin.Position(o.After), admin.Position(o.Last), o.State
+	out.After = admin.Position(o.After)
+	out.Last = admin.Position(o.Last)
+	out.State = o.State
 	for _, e := range o.Others {
 		out.Others = append(out.Others, admin.Entry(e))
 	}

@@ -156,8 +156,10 @@ const (
 func campaign(list []newPartition) (again []newPartition) {
 	for _, p := range list {
 		if p.ticks&(p.ticks-1) == 0 { // 0, 1, 2, 4, 8 and so on
-			if s := p.Group.Status(); p.ticks == campaignTicks || p.Removed() || s.Leader != 0 || s.Commit > 0 {
-				continue // a committed entry proves that a leader has been elected
+			s := p.Group.Status()
+			elected := s.Leader != 0 || s.Commit > 0 // a committed entry proves that a leader has been elected
+			if p.ticks == campaignTicks || p.Removed() || elected {
+				continue
 			}
 			p.Group.Campaign()
 		}
@@ -305,7 +307,11 @@ func (c *Reconciler) reconcileReplica(s hosting.Spec) error {
 		r.Update(s)
 		return nil
 	}
-	if d := c.Replicas.Damaged(p.Group); d != nil && !d.MayReopen() || d == nil && c.copier.delays(s, id) {
+	damaged := c.Replicas.Damaged(p.Group)
+	if damaged != nil && !damaged.MayReopen() {
+		return nil
+	}
+	if damaged == nil && c.copier.delays(s, id) {
 		return nil
 	}
 	return c.open(s)
@@ -325,8 +331,8 @@ func isInitialMember(p *metadata.Partition, id ids.ReplicaID) bool {
 func (c *Reconciler) open(s hosting.Spec) error {
 	r, err := c.Replicas.Open(s)
 	_, hasData := c.Storage.WAL.Info(uint64(s.Placement.Group)) // if not, a disk error is only retried
-	if hosting.IsDamage(err) && hasData || errors.Is(err, store.ErrCorrupt) ||
-		errors.Is(err, replica.ErrDamaged) && c.Replicas.Damaged(s.Placement.Group) != nil {
+	corrupt := hosting.IsDamage(err) && hasData || errors.Is(err, store.ErrCorrupt)
+	if corrupt || errors.Is(err, replica.ErrDamaged) && c.Replicas.Damaged(s.Placement.Group) != nil {
 		c.Replicas.MarkDamaged(s, err, nil)
 		return nil
 	}
