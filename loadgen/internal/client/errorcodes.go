@@ -79,7 +79,8 @@ const askedMax = 2048
 
 // Write notes the header of a request. The client writes each request with one call.
 func (t *tap) Write(p []byte) (int, error) {
-	if order := binary.BigEndian; len(p) >= 12 {
+	if len(p) >= 12 {
+		order := binary.BigEndian
 		t.mu.Lock()
 		if len(t.asked) == askedMax {
 			t.asked = slices.Delete(t.asked, 0, askedMax/2)
@@ -127,11 +128,15 @@ func (t *tap) answered(id uint32) (r request, found bool) {
 func (t *tap) inspect(body []byte) {
 	b := kbin.Reader{Src: body}
 	r, found := t.answered(b.Uint32())
+	if !found {
+		return
+	}
 	key := kmsg.Key(r.key)
 	var response kmsg.Response = &t.produce
-	if !found || key != kmsg.Produce && (!t.witness.loading.Load() || key == kmsg.ApiVersions) {
-		return
-	} else if key != kmsg.Produce {
+	if key != kmsg.Produce {
+		if !t.witness.loading.Load() || key == kmsg.ApiVersions {
+			return
+		}
 		response = key.Response()
 	}
 	decoder, known := response.(kmsg.UnsafeReadFrom)

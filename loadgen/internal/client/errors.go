@@ -24,9 +24,16 @@ var ErrIncomplete = errors.New("reading incomplete")
 
 // isTimeout reports whether err is a timeout or a cancellation, which does not reveal the underlying cause.
 func isTimeout(err error) bool {
+	if isContextError(err) {
+		return true
+	}
 	var network net.Error
-	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) ||
-		errors.As(err, &network) && network.Timeout()
+	return errors.As(err, &network) && network.Timeout()
+}
+
+// isContextError reports whether err means that a context was cancelled or has expired.
+func isContextError(err error) bool {
+	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled)
 }
 
 // isTransient reports whether a retry may succeed, as when a broker is restarting or the cluster is not ready.

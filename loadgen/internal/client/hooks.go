@@ -1,7 +1,6 @@
 package client
 
 import (
-	"context"
 	"errors"
 	"io"
 	"net"
@@ -90,8 +89,10 @@ func IsBrokerFailure(err error) bool {
 
 // isFailure reports whether err is an error that the client did not cause by closing or cancelling something.
 func isFailure(err error) bool {
-	return err != nil && !errors.Is(err, context.Canceled) && !errors.Is(err, context.DeadlineExceeded) &&
-		!errors.Is(err, kgo.ErrClientClosed) && !errors.Is(err, net.ErrClosed)
+	if err == nil || isContextError(err) {
+		return false
+	}
+	return !errors.Is(err, kgo.ErrClientClosed) && !errors.Is(err, net.ErrClosed)
 }
 
 // withoutAddress describes a connection's error without its port numbers, so that equal errors have equal texts.

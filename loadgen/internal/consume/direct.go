@@ -129,9 +129,10 @@ func (c *consumer) consume(ctx context.Context) {
 				c.process(index, p.Records, now)
 				now += int64(len(p.Records)) * int64(c.poller.each)
 			}
+			audited := ours && c.audit != nil
 			if ours && errors.Is(p.Err, kerr.OffsetOutOfRange) {
 				outOfRange = append(outOfRange, index)
-			} else if ours && c.audit != nil && p.Err != nil && isWrongCRC(p.Err) {
+			} else if audited && p.Err != nil && isWrongCRC(p.Err) {
 				c.audit.WrongCRC(index, c.next[index].Load())
 				wrongCRC = true
 			} else if p.Err != nil {
@@ -220,10 +221,14 @@ func (c *consumer) resume(ctx context.Context, partitions []int32) {
 	defer cancel()
 	begins, beginsErr := c.opts.Offsets.Begins(ctx)
 	ends, endsErr := c.opts.Offsets.Ends(ctx)
+	listed := beginsErr == nil && endsErr == nil
 	at := map[string]map[int32]kgo.EpochOffset{}
 	for _, p := range partitions {
 		next := c.next[p].Load()
-		if beginsErr == nil && endsErr == nil && next != abandoned && (next < begins[p] || next > ends[p]) {
+		if !listed || next == abandoned {
+			continue
+		}
+		if next < begins[p] || next > ends[p] {
 			topic, partition := c.opts.Layout.Locate(p)
 			if at[topic] == nil {
 				at[topic] = map[int32]kgo.EpochOffset{}

@@ -163,8 +163,11 @@ func (m *groupMember) groupIsStable(ctx context.Context) bool {
 	request := kmsg.NewPtrConsumerGroupDescribeRequest()
 	request.Groups = []string{m.id}
 	response, err := request.RequestWith(ctx, m.cl)
-	return err == nil && len(response.Groups) == 1 && response.Groups[0].State == "Stable" &&
-		len(response.Groups[0].Members) >= m.opts.Size
+	if err != nil || len(response.Groups) != 1 {
+		return false
+	}
+	group := &response.Groups[0]
+	return group.State == "Stable" && len(group.Members) >= m.opts.Size
 }
 
 // forceRebalances makes every member rejoin its group periodically during the timed window. The rejoin of a group's
@@ -256,13 +259,15 @@ func (m *groupMember) startOffsets(_ context.Context, offsets map[string]map[int
 	for topic, partitions := range offsets {
 		for partition, offset := range partitions {
 			index, ours := m.opts.Layout.Index(topic, partition)
-			if ours && offset.EpochOffset().Offset < 0 {
+			if !ours {
+				continue
+			}
+			if offset.EpochOffset().Offset < 0 {
 				partitions[partition] = kgo.NewOffset().At(m.opts.From[index])
 			}
-			if at := partitions[partition].EpochOffset().Offset; ours {
-				m.moveTo(index, at)
-				m.row[index].Store(max(m.row[index].Load(), at))
-			}
+			at := partitions[partition].EpochOffset().Offset
+			m.moveTo(index, at)
+			m.row[index].Store(max(m.row[index].Load(), at))
 		}
 	}
 	return offsets, nil

@@ -202,7 +202,8 @@ func (p *Pipe) Await(ctx context.Context, wanted, sent int64, timeout time.Durat
 			}
 			return wanted - received
 		})
-		busy = left > 0 && p.polled.Load() > polled && received+p.gaps.Load() < sent && ctx.Err() == nil
+		writesOthers := left > 0 && p.polled.Load() > polled
+		busy = writesOthers && received+p.gaps.Load() < sent && ctx.Err() == nil
 	}
 	if busy {
 		return true, nil

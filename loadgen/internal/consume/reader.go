@@ -185,10 +185,16 @@ func (rd Reader) undecodable(fetches kgo.Fetches) (damaged map[int32]error, err 
 
 // isUndecodable reports whether a partition's fetch error means that the client got a batch and could not decode it.
 func isUndecodable(err error) bool {
-	other := errors.As(err, new(*kerr.Error)) || errors.As(err, new(*kgo.ErrDataLoss)) ||
-		errors.As(err, new(net.Error)) || errors.Is(err, context.Canceled) ||
-		errors.Is(err, context.DeadlineExceeded) || errors.Is(err, kgo.ErrClientClosed) || errors.Is(err, io.EOF)
-	return !other
+	switch {
+	case errors.As(err, new(*kerr.Error)), errors.As(err, new(*kgo.ErrDataLoss)):
+		return false // the broker's response reports a problem
+	case errors.As(err, new(net.Error)), errors.Is(err, io.EOF):
+		return false // the connection failed
+	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded),
+		errors.Is(err, kgo.ErrClientClosed):
+		return false // the client stopped waiting
+	}
+	return true
 }
 
 // isWrongCRC reports whether a partition's fetch error means that a batch has a wrong CRC.

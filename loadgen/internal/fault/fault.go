@@ -105,7 +105,9 @@ func Apportion(results []Result, harms []Harm, total Harm) {
 				h = Harm{min(harms[i].Lost, total.Lost), min(harms[i].Duplicated, total.Duplicated)}
 			}
 			total = Harm{total.Lost - h.Lost, total.Duplicated - h.Duplicated}
-			r.Lost, r.Duplicated, last = &h.Lost, &h.Duplicated, r
+			r.Lost = &h.Lost
+			r.Duplicated = &h.Duplicated
+			last = r
 		}
 	}
 	if last != nil {

@@ -94,7 +94,10 @@ func (l *longest) isCutOff() bool { return l.cutOff || l.failing }
 func (l *longest) note(span Span, hasFailed bool, sec *Second, usual time.Duration) {
 	l.length = max(l.length, span.length())
 	l.failing = l.failing || hasFailed
-	l.cutOff = l.cutOff || !sec.Sending && span.To >= sec.Ended && span.length() > usual
+	lastedUntilStop := !sec.Sending && span.To >= sec.Ended
+	if lastedUntilStop && span.length() > usual {
+		l.cutOff = true
+	}
 }
 
 // NewMeter returns a Meter for a number of commands. The callback returns when a partition last got a new leader, or 0.
@@ -147,7 +150,10 @@ func (m *Meter) Add(sec *Second) {
 		}
 		e := &m.effects[i]
 		if !e.begun {
-			e.begun, e.observed, e.disturbed, e.since = true, true, newHistogram(), newHistogram()
+			e.begun = true
+			e.observed = true
+			e.disturbed = newHistogram()
+			e.since = newHistogram()
 			e.before, e.limit = m.response.limit()
 			_, e.e2eLimit = m.e2e.limit()
 		}
@@ -183,7 +189,8 @@ func (m *Meter) addBaseline(sec *Second) {
 // severeOtherwise reports whether records have failed since a time, or the consumers are severely late.
 func (e *effect) severeOtherwise(sec *Second, at int64) bool {
 	late, p := max(severe, e.e2eLimit), p99(sec.E2E)
-	return sec.Responses.lastAbove(failed-1) > at || sec.Unread > late || p != nil && *p > late
+	consumersLate := sec.Unread > late || p != nil && *p > late
+	return sec.Responses.lastAbove(failed-1) > at || consumersLate
 }
 
 // disturbedUntil returns when the load was last disturbed in a second, or 0.
@@ -210,7 +217,8 @@ func (e *effect) add(sec *Second, outage Span, at int64, busy bool) {
 		e.recovered = false
 		e.calm = 0
 	} else if sec.Sending && sec.From >= at && len(sec.Responses)+len(sec.Reads) > 0 { // silence proves nothing
-		e.recovered, e.calm = true, e.calm+1
+		e.recovered = true
+		e.calm++
 		if busy {
 			e.calm = 0
 		}

@@ -118,7 +118,9 @@ func (r *Runner) run(ctx context.Context, i int, c Command, at time.Duration) {
 	output, err := c.Run(ctx)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	result.Took, result.Output, r.busy[i] = time.Since(begun), output, false
+	result.Took = time.Since(begun)
+	result.Output = output
+	r.busy[i] = false
 	if err != nil && ctx.Err() != nil {
 		result.Failure, result.Stopped = "it was still running when the load ended, and was stopped", true
 	} else if err != nil {

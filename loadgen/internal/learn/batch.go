@@ -96,7 +96,7 @@ func (b *batch) readRecords(h *kmsg.RecordBatch, raw []byte, from, to int64) err
 		r := record{raw: int32(before - len(all.Src)), millis: h.FirstTimestamp + in.Varlong()}
 		r.offset = h.FirstOffset + int64(in.Varint())
 		key, value := in.VarintBytes(), in.VarintBytes()
-		in.Varint()
+		in.Varint() // skip the number of headers
 		if !in.Ok() || len(b.records) >= probeOffsetsMax {
 			return errDamaged
 		}
@@ -110,7 +110,10 @@ func (b *batch) readRecords(h *kmsg.RecordBatch, raw []byte, from, to int64) err
 		}
 		hash.Reset()
 		hash.Write(key)
-		r.keyHash, r.key, r.value, r.headers = hash.Sum64(), nullableLen(key), nullableLen(value), int32(len(in.Src))
+		r.keyHash = hash.Sum64()
+		r.key = nullableLen(key)
+		r.value = nullableLen(value)
+		r.headers = int32(len(in.Src))
 		b.aborts = b.control && len(key) == 4 && binary.BigEndian.Uint16(key[2:]) == 0
 		b.records = append(b.records, r)
 	}

@@ -85,7 +85,8 @@ func (s *source) findSpans(ctx context.Context, per *period) {
 func (all *spans) fullest() int {
 	best := -1
 	for i, s := range all.list {
-		if s.to-s.from > 1 && s.count > burstRecordsMin && (best < 0 || s.count > all.list[best].count) {
+		canHideBurst := s.to-s.from > 1 && s.count > burstRecordsMin
+		if canHideBurst && (best < 0 || s.count > all.list[best].count) {
 			best = i
 		}
 	}

@@ -75,7 +75,8 @@ func (s *source) readConfigPage(ctx context.Context, page []*topic) (map[string]
 		t.configs = map[string]config{}
 		for _, c := range r.Configs {
 			own := c.Source == kmsg.ConfigSourceDynamicTopicConfig
-			if c.Value != nil && (own || c.Name == policyConfig || c.Name == codecConfig) {
+			wanted := own || c.Name == policyConfig || c.Name == codecConfig
+			if c.Value != nil && wanted {
 				t.configs[c.Name] = config{*c.Value, own}
 			}
 		}
@@ -108,7 +109,8 @@ func (w *workload) fitConfigs(r *report) {
 		}
 		var omitted []string
 		for name, c := range m.source.configs {
-			if c.own && name != policyConfig && name != codecConfig && m.configs[name] == "" {
+			fitted := name == policyConfig || name == codecConfig || m.configs[name] != ""
+			if c.own && !fitted {
 				omitted = append(omitted, name)
 			}
 		}

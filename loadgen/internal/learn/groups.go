@@ -91,11 +91,13 @@ func (s *source) countPage(ctx context.Context, adm *kadm.Client, listed kadm.Li
 func (s *source) countGroup(commits kadm.OffsetResponses, group kadm.DescribedGroup, joined bool, found *readers) {
 	assigned := group.AssignedPartitions()
 	joined = joined || len(group.Members) > 0
+	assignmentUnknown := joined && len(assigned) == 0
 	var active, committed bool
 	for _, t := range s.topics {
 		has, recent := t.findCommits(commits[t.wireName])
 		committed = committed || has
-		if recent || len(assigned[t.wireName]) > 0 || has && joined && len(assigned) == 0 {
+		reading := len(assigned[t.wireName]) > 0 || has && assignmentUnknown
+		if recent || reading {
 			active = true
 			t.groups++
 		}
@@ -110,7 +112,8 @@ func (s *source) countGroup(commits kadm.OffsetResponses, group kadm.DescribedGr
 // findCommits reports whether a group has a commit for the topic, and whether it has read a record of the period.
 func (t *topic) findCommits(commits map[int32]kadm.OffsetResponse) (has, recent bool) {
 	for number, commit := range commits {
-		if commit.Err != nil || commit.At < 0 || number < 0 || int(number) >= len(t.partitions) {
+		exists := number >= 0 && int(number) < len(t.partitions)
+		if commit.Err != nil || commit.At < 0 || !exists {
 			continue
 		}
 		p := t.partitions[number]
@@ -163,7 +166,8 @@ func (w *workload) fitGroups(found *readers, r *report) {
 	}
 	slices.Sort(found.sizes)
 	w.consumers = min(found.sizes[len(found.sizes)/2], w.Partitions, max(membersMax/(w.groups*len(w.topics)), 1))
-	if least, most := found.sizes[0], slices.Max(found.sizes); least != w.consumers || most != w.consumers {
+	least, most := found.sizes[0], slices.Max(found.sizes)
+	if least != w.consumers || most != w.consumers {
 		r.differf("the groups have %d to %d members, but each group of the workload has %d", least, most, w.consumers)
 	}
 }

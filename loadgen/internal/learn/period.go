@@ -257,15 +257,19 @@ func (s *source) findFirsts(ctx context.Context, filled []*partition, per *perio
 	for _, p := range suspects {
 		found := firsts[p]
 		wrong := found.millis > per.to+clockSlack
-		if !wrong && (passed >= startsChecked || passed > 0 && s.checks.left < reserve) {
+		checkedEnough := passed >= startsChecked || passed > 0 && s.checks.left < reserve
+		if !wrong && checkedEnough {
 			continue
 		}
 		first, err := s.timeline(p).start(ctx, found, per.earliest)
-		if ctx.Err() == nil && (errors.Is(err, errNoStart) || err != nil && (wrong || reserve == 0)) {
+		disordered := wrong || reserve == 0 // a partition that fails the check releases the reserve
+		startUnknown := errors.Is(err, errNoStart) || err != nil && disordered
+		if ctx.Err() == nil && startUnknown {
 			s.report.failf("failed to find the start of the period in topic %s, whose timestamps are out of order",
 				p.topic.name)
 		}
-		firsts[p], passed = first, passed+1
+		firsts[p] = first
+		passed++
 		if first.offset-found.offset > (p.end-first.offset)/50 {
 			passed, reserve = 0, 0
 		}

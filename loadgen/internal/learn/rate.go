@@ -64,7 +64,9 @@ func (s *source) findPace(ctx context.Context, t *tally, records float64, watch 
 	t.noteTimestamps(&per, disorder, s.report)
 	counts, listed := s.countSteps(&per)
 	exact := false
-	if len(t.times) > 0 && !t.brokerTimed() && (t.misplaced > 0.01*t.records || listed < 0.9 || per != *t.period) {
+	hasSampledTimes := len(t.times) > 0 && !t.brokerTimed()
+	countsDoubtful := t.misplaced > 0.01*t.records || listed < 0.9 || per != *t.period
+	if hasSampledTimes && countsDoubtful {
 		counts = t.countSteps(&per)
 	} else if listed < 0.5 || per != *t.period {
 		counts = nil

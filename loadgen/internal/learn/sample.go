@@ -271,7 +271,9 @@ func (m *sampler) readPiece(ctx context.Context, p *probe, part *partition, from
 			var b batch
 			if b, data, err = m.decode(data, from, to); err == io.EOF {
 				break
-			} else if p.inflated += int64(b.raw); p.inflated > inflatedMax/8 {
+			}
+			p.inflated += int64(b.raw)
+			if p.inflated > inflatedMax/8 {
 				p.skipped = errors.New("the batches are too large after decompression")
 				found.offsets -= to - from
 				return found, nil

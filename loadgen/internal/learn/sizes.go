@@ -53,7 +53,9 @@ func fitSizes(part []weighted, mean float64) []shape.SizeRange {
 		}
 	}
 	bytesMiss := math.Abs(share*(from+to)/2 - meanOf(part))
-	if split == 0 || (worst <= sizeError || share < sizeShareMin) && bytesMiss <= sizeShareMin*mean {
+	sizesFit := worst <= sizeError || share < sizeShareMin
+	bytesFit := bytesMiss <= sizeShareMin*mean
+	if split == 0 || sizesFit && bytesFit {
 		return []shape.SizeRange{{From: int(from), To: int(to), Share: share}}
 	}
 	return append(fitSizes(part[:split], mean), fitSizes(part[split:], mean)...)

@@ -90,16 +90,29 @@ func (s *source) retry(parent context.Context, try func(context.Context) error) 
 	defer cancel()
 	for attempt := 0; ; attempt++ {
 		err := try(ctx)
-		answer, answered := errors.AsType[*kerr.Error](err)
-		pause := retryPause << min(attempt, attemptsMin-1)
-		if err == nil || answered && !answer.Retriable || errors.Is(err, errBudget) ||
-			attempt >= attemptsMin-1 && s.waited.Add(int64(pause)) > int64(patience) || !sleep.For(ctx, pause) {
+		if err == nil || isPermanent(err) || !s.backOff(ctx, attempt) {
 			if errors.Is(err, context.DeadlineExceeded) {
 				return fmt.Errorf("a broker did not respond within %v: %w", 2*s.timeout, err)
 			}
 			return err
 		}
 	}
+}
+
+// isPermanent reports whether a retry cannot cure err.
+func isPermanent(err error) bool {
+	answer, answered := errors.AsType[*kerr.Error](err)
+	return answered && !answer.Retriable || errors.Is(err, errBudget)
+}
+
+// backOff pauses after a failed attempt. It returns false if the attempts are used up (see attemptsMin), or if ctx has
+// ended.
+func (s *source) backOff(ctx context.Context, attempt int) bool {
+	pause := retryPause << min(attempt, attemptsMin-1)
+	if attempt >= attemptsMin-1 && s.waited.Add(int64(pause)) > int64(patience) {
+		return false
+	}
+	return sleep.For(ctx, pause)
 }
 
 // metadata describes topics. It never creates a topic.
@@ -219,8 +232,9 @@ func (s *source) listPage(ctx context.Context, ask []*partition, millis int64, a
 			continue
 		}
 		for _, answer := range shard.Resp.(*kmsg.ListOffsetsResponse).Topics {
+			t := topics[answer.Topic]
 			for _, p := range answer.Partitions {
-				if t := topics[answer.Topic]; p.ErrorCode != 0 {
+				if p.ErrorCode != 0 {
 					cause = kerr.ErrorForCode(p.ErrorCode)
 				} else if t != nil && p.Partition >= 0 && int(p.Partition) < len(t.partitions) {
 					answers[t.partitions[p.Partition]] = position{p.Offset, p.Timestamp}
@@ -258,7 +272,10 @@ func (s *source) fetch(ctx context.Context, p *partition, offset, bytes int64) (
 		data, err = s.fetchFrom(ctx, leader, p, offset, bytes)
 		return err
 	})
-	if err == nil || ctx.Err() != nil || errors.Is(err, errBudget) || errors.Is(err, kerr.OffsetOutOfRange) {
+	if err == nil || ctx.Err() != nil {
+		return data, err
+	}
+	if errors.Is(err, errBudget) || errors.Is(err, kerr.OffsetOutOfRange) { // the partition itself is readable
 		return data, err
 	}
 	s.mu.Lock()

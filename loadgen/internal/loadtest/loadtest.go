@@ -79,7 +79,8 @@ func CheckClean(t testing.TB, r *loadgen.Result) {
 	if v := r.Violation(); v != "" || *r.Lost+*r.Duplicated+*r.Reordered+*r.Corrupted != 0 {
 		t.Errorf("violation %q: %+v", v, r.Detail.Verification)
 	}
-	if r.Sent == 0 || r.Acked != r.Sent || r.Failed+r.Unknown != 0 || *r.Consumed != r.Sent {
+	allAcked := r.Acked == r.Sent && r.Failed+r.Unknown == 0
+	if r.Sent == 0 || !allAcked || *r.Consumed != r.Sent {
 		t.Errorf("sent %d, acked %d, failed %d, unknown %d, consumed %d", r.Sent, r.Acked, r.Failed, r.Unknown,
 			*r.Consumed)
 	}

@@ -53,13 +53,23 @@ func (s *store) decode(raw []byte, with passwords) (err error) {
 		return s.decodeJKS(raw, with)
 	case bytes.HasPrefix(raw, []byte{0xCE, 0xCE, 0xCE, 0xCE}):
 		return errors.New("JCEKS is not supported: convert the file with keytool -importkeystore -deststoretype PKCS12")
-	case len(raw) < 2 || raw[0] != 0x30 || raw[1] < 0x80 || raw[1] > 0x84: // not a long ASN.1 sequence
+	case !isLongSequence(raw):
 		return s.decodePEM(raw, with)
 	}
 	if s.certs, err = x509.ParseCertificates(raw); err == nil {
 		return nil
 	}
 	return s.decodePKCS12(raw, with)
+}
+
+// isLongSequence reports whether raw begins with an ASN.1 sequence whose length is indefinite or takes 1 to 4 further
+// bytes.
+func isLongSequence(raw []byte) bool {
+	if len(raw) < 2 {
+		return false
+	}
+	tag, length := raw[0], raw[1]
+	return tag == 0x30 && length >= 0x80 && length <= 0x84
 }
 
 func (s *store) decodePEM(raw []byte, with passwords) error {

@@ -248,7 +248,8 @@ func (p *properties) option(name string, keys ...string) string {
 
 // secret returns the password, client secret or token for a mechanism.
 func (p *properties) secret(mechanism string) (v string, err error) {
-	if jaas := p.jaas(); mechanism != OAuthBearer {
+	jaas := p.jaas()
+	if mechanism != OAuthBearer {
 		v = p.option("password", "sasl.password")
 	} else if v = cmp.Or(jaas["oauth.client.secret"], jaas["oauth.access.token"]); v == "" {
 		v = p.option("clientSecret",

@@ -23,7 +23,8 @@ var unresolved = regexp.MustCompile(`^\$\{(\w+\}$|[\w.-]+:)`)
 // The providers file, dir, directory and env need no declaration, and the parameters of providers are ignored.
 func (p *properties) resolve(value string) (resolved string, err error) {
 	resolved = placeholder.ReplaceAllStringFunc(value, func(text string) (v string) {
-		if m := placeholder.FindStringSubmatch(text); err == nil {
+		if err == nil {
+			m := placeholder.FindStringSubmatch(text)
 			v, err = p.provide(m[1], m[2], m[3])
 		}
 		return v

@@ -93,10 +93,12 @@ func (s *SASL) Validate(overTLS bool) error {
 	if err := s.check(); err != nil {
 		return err
 	}
+	hasOAuthExtensions := s.Extensions != "" && !s.delegated()
+	hasOAuthSettings := s.TokenURL != "" || s.Scope != "" || hasOAuthExtensions
 	switch {
 	case s.Mechanism == AWSMSKIAM && !overTLS:
 		return errors.New("sasl: AWS_MSK_IAM requires TLS: add --tls")
-	case s.Mechanism != OAuthBearer && (s.TokenURL != "" || s.Scope != "" || s.Extensions != "" && !s.delegated()):
+	case s.Mechanism != OAuthBearer && hasOAuthSettings:
 		return errors.New("sasl: a token endpoint, scope or extensions require OAUTHBEARER: " +
 			"give --sasl oauthbearer:client-id:secretfile")
 	case s.Mechanism != OAuthBearer:

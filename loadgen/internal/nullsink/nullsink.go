@@ -161,7 +161,9 @@ func (s *Server) metadata(q *kmsg.MetadataRequest) kmsg.Response {
 	v := q.ResponseKind().(*kmsg.MetadataResponse)
 	addr := s.lis.Addr().(*net.TCPAddr)
 	b := kmsg.NewMetadataResponseBroker()
-	b.NodeID, b.Host, b.Port = 0, addr.IP.String(), int32(addr.Port)
+	b.NodeID = 0
+	b.Host = addr.IP.String()
+	b.Port = int32(addr.Port)
 	v.Brokers, v.ControllerID = append(v.Brokers, b), 0
 	for _, asked := range q.Topics {
 		t := kmsg.NewMetadataResponseTopic()

@@ -125,7 +125,10 @@ func (s *Sightings) Missing(p *Partition, found func(seq uint64, skipped bool)) 
 	skips := s.skips
 	for ci := range p.begun {
 		_, partial := s.find(ci)
-		if c := p.chunk(ci); ci < s.begun && !partial || c.bits == nil && c.uniform != Acked {
+		c := p.chunk(ci)
+		allRead := ci < s.begun && !partial
+		noneAcked := c.bits == nil && c.uniform != Acked
+		if allRead || noneAcked {
 			continue
 		}
 		for seq := ci * chunkRecords; seq < (ci+1)*chunkRecords; seq++ {

@@ -21,7 +21,8 @@ func (s *offsetSamples) set(seq uint64, offset int64) {
 		}
 		s.list = s.list[:(len(s.list)+1)/2]
 	}
-	if i := int(seq / s.stride()); seq%s.stride() == 0 {
+	if seq%s.stride() == 0 {
+		i := int(seq / s.stride())
 		s.list = append(s.list, make([]int64, max(0, i+1-len(s.list)))...)
 		s.list[i] = offset + 1
 	}

@@ -78,7 +78,8 @@ func ParseCurve(text string) (*Curve, error) {
 		if timed {
 			when, rest, _ := strings.Cut(item, "=")
 			at, err := time.ParseDuration(strings.ReplaceAll(when, " ", ""))
-			if err != nil || rest == "" || at < 0 || i > 0 && at < c.Times[i-1] {
+			outOfOrder := at < 0 || i > 0 && at < c.Times[i-1]
+			if err != nil || rest == "" || outOfOrder {
 				return nil, fmt.Errorf("%q: want TIME=RATE with ascending times, such as 30s=500", item)
 			}
 			c.Times, item = append(c.Times, at), rest
@@ -157,8 +158,8 @@ func (c *Curve) Warp(window time.Duration) *Warp {
 	var area float64
 	for i := range w.segments {
 		s := &w.segments[i]
-		s.from = s.from / mean
-		s.to = s.to / mean
+		s.from /= mean
+		s.to /= mean
 		s.before = area
 		area, w.length = area+s.area(s.length), s.start+s.length
 	}

@@ -26,8 +26,9 @@ type SizeRange struct {
 // ParseBytes parses a size with an optional unit, such as 100, 1KB or 1.5MiB.
 func ParseBytes(text string) (int, error) {
 	n, err := humanize.ParseBytes(strings.ReplaceAll(strings.TrimSpace(text), "_", ""))
-	if err != nil || n > math.MaxInt32 || strings.Contains(text, ",") ||
-		strings.Contains(text, ".") && !strings.ContainsAny(strings.ToLower(text), "kmg") {
+	fractionOfByte := strings.Contains(text, ".") && !strings.ContainsAny(strings.ToLower(text), "kmg")
+	ambiguous := strings.Contains(text, ",") || fractionOfByte
+	if err != nil || n > math.MaxInt32 || ambiguous {
 		return 0, fmt.Errorf("%q: want bytes with an optional unit, such as 100, 1KB or 16KiB", text)
 	}
 	return int(n), nil

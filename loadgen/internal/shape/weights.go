@@ -125,12 +125,13 @@ func (w *Weights) Router(partitions []int, keyShares ...[]float64) *Router {
 		return nil
 	}
 	r := &Router{keys: make([]*keyPlaces, len(partitions))}
+	sameForAllTopics := len(w.Partitions) == 1 && len(keyShares) == 1
 	var all []float64
 	for topic, n := range partitions {
 		shares := stretch([]float64{1}, n)
 		if weights := w.Of(topic); weights != nil {
 			shares = stretch(weights, n)
-			if topic > 0 && len(w.Partitions) == 1 && len(keyShares) == 1 && n == partitions[topic-1] {
+			if sameForAllTopics && topic > 0 && n == partitions[topic-1] {
 				r.keys[topic] = r.keys[topic-1]
 			} else {
 				r.keys[topic] = placeKeys(shares, keyShares[topic%len(keyShares)])

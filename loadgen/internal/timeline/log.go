@@ -80,7 +80,8 @@ func (l *Log) Add(e Entry) {
 // absorb adds an occurrence to the event, and returns true, if the two belong together.
 func (e *Event) absorb(o *Event) bool {
 	overlap := min(e.To, o.To) - max(e.From, o.From)
-	switch own, other := e.To-e.From, o.To-o.From; {
+	own, other := e.To-e.From, o.To-o.From
+	switch {
 	case e.Kind != Stall && e.Kind != Rebalance:
 		if overlap < -repeatWithin {
 			return false

@@ -59,12 +59,15 @@ func (a *Auditor) Records(index int32, records []*kgo.Record) {
 	// different producer.
 	w := writer{id: -1}
 	for _, r := range records {
-		p.holes, p.next = p.holes+max(0, r.Offset-p.next), r.Offset+1
+		p.holes += max(0, r.Offset-p.next)
+		p.next = r.Offset + 1
 		if r.Attrs.IsControl() {
 			continue
 		}
 		h, verdict := proof.Decode(r)
-		if verdict == proof.Foreign && !run.Topics[p.topic].Made || verdict == proof.Intact && h.Run != run.ID {
+		ofOtherClient := verdict == proof.Foreign && !run.Topics[p.topic].Made
+		ofOtherRun := verdict == proof.Intact && h.Run != run.ID
+		if ofOtherClient || ofOtherRun {
 			a.v.Foreign++
 			if p.lastValues != nil {
 				p.seeKey(r, h, nil)
@@ -74,10 +77,10 @@ func (a *Auditor) Records(index int32, records []*kgo.Record) {
 		o.Offset = r.Offset
 		o.Producer = h.Producer
 		o.Seq = h.Seq
+		keyPlausible := len(r.Key) > 0 || r.Key == nil || run.Keyed
 		// An intact record in the wrong partition, or in a topic that its producer does not write to, counts as
 		// corrupted.
-		valid := verdict == proof.Intact && int32(h.Partition) == o.Partition &&
-			(len(r.Key) > 0 || r.Key == nil || run.Keyed)
+		valid := verdict == proof.Intact && int32(h.Partition) == o.Partition && keyPlausible
 		if valid && int(h.Producer) != w.id {
 			w = a.findWriter(p, int(h.Producer))
 		}
@@ -227,19 +230,20 @@ func (a *Auditor) finishPartition(p *partitionAudit, unfinished bool) {
 			continue
 		}
 		p.seen[seat].Missing(ledger, func(seq uint64, skipped bool) {
+			maybeCompacted := p.holes > 0 && a.run.Topics[p.topic].MayCompact
 			switch span := ledger.SpanOf(seq); {
 			case unfinished && seq >= p.seen[seat].Next():
 				if span == nil {
 					v.Unchecked, v.Pending = v.Unchecked+1, v.Pending+1
 				}
 			case span != nil:
-				if !span.Aborted && !skipped && !(p.holes > 0 && a.run.Topics[p.topic].MayCompact) {
+				if !span.Aborted && !skipped && !maybeCompacted {
 					v.noteUndecided(transactionID{uint32(id), span.Transaction}, visibility{Absent: 1})
 				}
 			case room > 0 && (skipped || !a.run.Idempotent):
 				room--
 				v.Unchecked++
-			case p.holes > 0 && a.run.Topics[p.topic].MayCompact:
+			case maybeCompacted:
 				p.holes--
 				v.Unchecked++
 				v.Compacted++

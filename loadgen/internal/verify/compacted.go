@@ -14,9 +14,10 @@ const KeyBytes = 16
 
 // KeyNumber returns the number of a generated key. It returns false for any other key, or a key outside the table.
 func KeyNumber(key []byte, table proof.LastValues) (int, bool) {
-	digits, generated := bytes.CutPrefix(key, []byte("key-"))
+	digits, hasPrefix := bytes.CutPrefix(key, []byte("key-"))
 	n, err := strconv.ParseUint(string(digits), 10, 31)
-	return int(n), generated && len(key) == KeyBytes && err == nil && int(n) < len(table)
+	generated := hasPrefix && len(key) == KeyBytes && err == nil
+	return int(n), generated && int(n) < len(table)
 }
 
 // seeKey notes a record that was read from a compacted partition. The ledger is nil if the record belongs to another

@@ -25,9 +25,11 @@ func (a *Auditor) notePassed(p *partitionAudit, seat int, seq uint64, intended i
 
 // noteLost counts a lost record for the fault in whose period the next record was sent.
 func (a *Auditor) noteLost(p *partitionAudit, seat int, seq uint64) {
-	if n := a.run.Faults; p.passed != nil {
-		if i := slices.IndexFunc(p.passed[seat*n:][:n], func(last uint64) bool { return last > seq }); i >= 0 {
-			a.v.harm(i).Lost++
-		}
+	if p.passed == nil {
+		return
+	}
+	n := a.run.Faults
+	if i := slices.IndexFunc(p.passed[seat*n:][:n], func(last uint64) bool { return last > seq }); i >= 0 {
+		a.v.harm(i).Lost++
 	}
 }

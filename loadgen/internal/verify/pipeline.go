@@ -60,7 +60,8 @@ func (p *Pipeline) Records(records []*kgo.Record) (intended []int64) {
 		changed := verdict != proof.Intact
 		o := Offence{Topic: r.Topic, Partition: r.Partition, Offset: r.Offset, Producer: h.Producer, Seq: h.Seq}
 		source := a.parts[int32(h.Partition)]
-		known := source != nil && h.Seq < sent && (!changed || h.Seq < changedSeqMax)
+		seqPlausible := !changed || h.Seq < changedSeqMax
+		known := source != nil && h.Seq < sent && seqPlausible
 		if !known || changed && !p.transforms {
 			a.v.found(&a.v.Corrupted, "corrupted", o)
 		}
