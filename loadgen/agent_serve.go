@@ -129,7 +129,9 @@ func (p planStep) apply(ctx context.Context, l *load) (_ any, err error) {
 		// The client compares a record's timestamp with the agent's wall clock to find the record's age.
 		l.clk.wallError, cfg.DeliveryTimeout = p.WallOffset, max(cfg.DeliveryTimeout+p.WallOffset, time.Second)
 	}
-	l.cfg, l.part, l.witness = cfg, p.Part, client.NewWitness()
+	l.cfg = cfg
+	l.part = p.Part
+	l.witness = client.NewWitness()
 	if cfg.Events {
 		l.witness.Events = timeline.NewLog(l.clk.now)
 	}

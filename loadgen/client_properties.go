@@ -70,8 +70,11 @@ func ApplyDriverFile(path string, cfg *Config, given func(flag string) bool) (un
 		cfg.Brokers = ParseBrokers(clients["bootstrap.servers"])
 	}
 	delete(clients, "bootstrap.servers")
-	if d.RF != "" && !given("rf") && !(cfg.Create && cfg.try("rf", d.RF)) {
-		unused = append(unused, "replicationFactor")
+	if d.RF != "" && !given("rf") {
+		applied := cfg.Create && cfg.try("rf", d.RF)
+		if !applied {
+			unused = append(unused, "replicationFactor")
+		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(topic)) {
 		if _, has := cfg.TopicConfigs[name]; !has && !cfg.try("topic-config", name+"="+topic[name]) {

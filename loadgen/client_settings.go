@@ -130,7 +130,8 @@ func (c *Config) deliveryOpts() (opts []kgo.Opt) {
 	if s.Tries > 0 {
 		opts = append(opts, kgo.RecordRetries(s.Tries-1))
 	}
-	if (s.Tries > 0 || s.DeliveryTimeout > 0) && c.Acks == AcksAll && !c.Transactions {
+	limited := s.Tries > 0 || s.DeliveryTimeout > 0
+	if limited && c.Acks == AcksAll && !c.Transactions {
 		opts = append(opts, kgo.AllowIdempotentProduceCancellation())
 	}
 	return opts

@@ -349,7 +349,8 @@ func (c *Config) setDefaults() {
 			c.BufferedBytesMax = max(saturatingBytesMax, c.sizes.most)
 		}
 		// Shrink each producer's buffer if all producers of a process together would exceed bufferedMax.
-		if n, each := c.producersEach(), c.sizes.buffer; n > 0 && n*c.slots()*(each+slotBytes) > bufferedMax {
+		n, each := c.producersEach(), c.sizes.buffer
+		if n > 0 && n*c.slots()*(each+slotBytes) > bufferedMax {
 			c.BufferedBytesMax = max(bufferedMax/n*each/(each+slotBytes), c.sizes.most)
 		}
 	}

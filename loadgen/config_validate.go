@@ -17,6 +17,7 @@ func (c Config) Validate() error {
 
 // validate returns an error for the first invalid setting. It must be called after setDefaults.
 func (c *Config) validate() error {
+	lacksProducers := c.Producers < 1 && !c.ConsumeOnly
 	switch {
 	case len(c.Brokers) == 0:
 		return usage("no brokers: give --brokers host:port,…")
@@ -26,7 +27,7 @@ func (c *Config) validate() error {
 		return usage("closed-loop %d: want 1 to %d clients", c.ClosedLoop, closedLoopMax)
 	case c.Rate > 0 && c.ClosedLoop > 0:
 		return usage("the settings rate and closed-loop exclude each other")
-	case c.ClosedLoop == 0 && (c.Producers < 1 && !c.ConsumeOnly || c.producersEach() > producersMax):
+	case c.ClosedLoop == 0 && (lacksProducers || c.producersEach() > producersMax):
 		return usage("producers %d: want 1 to %d per process; for more, add --agents, or scale a workload down with "+
 			"--topics or --producers", c.Producers, producersMax)
 	case c.Consumers < 0 || c.Consumers > consumersMax:
@@ -48,7 +49,7 @@ func (c *Config) validate() error {
 		return usage("invalid spread %d: want at least 1 byte per partition", c.Spread)
 	case c.RetryEvery != 0 && (c.RetryEvery < retryEveryMin || c.RetryEvery > time.Minute):
 		return usage("retry interval %v: want %v to 1m", c.RetryEvery, retryEveryMin)
-	case c.Duration < 0 || c.Warmup < 0 || c.Linger < 0 || c.ConnectTimeout < 0:
+	case min(c.Duration, c.Warmup, c.Linger, c.ConnectTimeout) < 0:
 		return usage("duration, warmup, linger and connect timeout must not be negative")
 	case c.Duration > 0 && c.Duration < 10*time.Millisecond:
 		return usage("duration %v is too short to measure: want at least 10ms", c.Duration)
@@ -106,18 +107,20 @@ func (c *Config) validateTopics() error {
 		return usage("topics %d: want 1 to %d", c.Topics, topicsMax)
 	}
 	names := slices.Sorted(slices.Values(c.TopicNames()))
+	needsKafka := len(names) > 1 || c.Groups > 0 || c.Workload.Samples != nil
 	switch {
 	case names[0] == "" || len(slices.Compact(names)) < c.topicCount():
 		return usage("topics %q: a name is empty or appears twice", c.Topic)
 	case len(c.TopicConfigs) > 0 && !c.Create:
 		return usage("topic configs apply only to a new topic: add --create")
-	case c.System != nil && (len(names) > 1 || c.Groups > 0 || c.Workload.Samples != nil):
+	case c.System != nil && needsKafka:
 		return usage("several topics, groups and samples need the Kafka protocol")
 	}
 	return nil
 }
 
 func (c *Config) validateConsumers() error {
+	otherSettingEndsWindow := c.Records > 0 || c.UntilSteady || c.Profile.Arrivals == Step
 	switch {
 	case c.Groups < 0 || c.Groups > consumersMax || c.members() > consumersMax*max(len(c.Agents), 1):
 		return usage("groups %d: want 0 or more, and at most %d group members per process", c.Groups,
@@ -135,15 +138,16 @@ func (c *Config) validateConsumers() error {
 		return usage("--backlog-drain has no effect without --backlog")
 	case c.Backlog > 0 && c.Consumers == 0:
 		return usage("a backlog needs consumers that drain it: add --groups or --consumers")
-	case c.Backlog > 0 && (c.Records > 0 || c.UntilSteady || c.Profile.Arrivals == Step):
+	case c.Backlog > 0 && otherSettingEndsWindow:
 		return usage("a backlog sets the length of the window, so it excludes records, until-steady and step arrivals")
 	}
 	return nil
 }
 
 func (c *Config) validateUntilSteady() error {
+	endsItself := c.UntilSteady || c.Backlog > 0 || c.Profile.Arrivals == Step
 	switch {
-	case c.UntilStopped && (c.Duration != forever || c.UntilSteady || c.Backlog > 0 || c.Profile.Arrivals == Step):
+	case c.UntilStopped && (c.Duration != forever || endsItself):
 		return usage("until-stopped excludes duration, records, until-steady, a backlog and step arrivals")
 	case c.UntilStopped && c.Verify && !c.VerifyLive:
 		return usage("a load without an end must verify as it goes: use --verify-live instead of --verify")

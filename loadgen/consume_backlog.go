@@ -43,7 +43,9 @@ const (
 func (b *backlog) next(now, lag int64, sum *counts) steerStep {
 	r, perTick := &b.report, sum.Acked-b.acked
 	b.acked = sum.Acked
-	if b.phase == backlogBuilding && lag > b.best || b.phase == backlogDraining && lag < b.best {
+	grew := b.phase == backlogBuilding && lag > b.best
+	shrank := b.phase == backlogDraining && lag < b.best
+	if grew || shrank {
 		b.best, b.improved = lag, now
 	}
 	switch b.phase {

@@ -39,10 +39,10 @@ func (s *session) awaitConsumers(ctx context.Context) []int64 {
 // the consumers advance, unless ctx has ended.
 func (s *session) catchUp(ctx context.Context, ends []int64, groups bool) error {
 	poll := 5 * time.Millisecond * time.Duration(1+min(len(s.cfg.Agents), 20))
+	progressRestartsTimeout := s.cfg.VerifyLive || s.cfg.Backlog > 0 || s.cfg.Client.ProcessingTime > 0
 	for since, before := time.Now(), int64(0); ; sleep.For(context.Background(), poll) {
 		left, err := s.unreadOffsets(ends, groups)
-		if slow := s.cfg.Backlog > 0 || s.cfg.Client.ProcessingTime > 0; left < before && ctx.Err() == nil &&
-			(s.cfg.VerifyLive || slow) {
+		if left < before && ctx.Err() == nil && progressRestartsTimeout {
 			since = time.Now()
 		}
 		before = left

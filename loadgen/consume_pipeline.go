@@ -43,15 +43,21 @@ type PipelineResult struct {
 func (c *Config) piped() bool { return c.Pipeline.Topic != "" }
 
 func (c *Config) setPipelineDefaults() {
-	if p := &c.Pipeline; c.piped() {
-		c.Verify, c.VerifyLive, c.Consumers = true, true, cmp.Or(c.Consumers, 1)
-		c.Isolation, p.Timeout = cmp.Or(c.Isolation, ReadCommitted), cmp.Or(p.Timeout, c.DrainTimeout)
+	if !c.piped() {
+		return
 	}
+	c.Verify = true
+	c.VerifyLive = true
+	c.Consumers = cmp.Or(c.Consumers, 1)
+	c.Isolation = cmp.Or(c.Isolation, ReadCommitted)
+	c.Pipeline.Timeout = cmp.Or(c.Pipeline.Timeout, c.DrainTimeout)
 }
 
 func (c *Config) validatePipeline() error {
-	switch p := &c.Pipeline; {
-	case !c.piped() && (len(p.Brokers) > 0 || p.Transforms || p.Timeout != 0):
+	p := &c.Pipeline
+	hasSettings := len(p.Brokers) > 0 || p.Transforms || p.Timeout != 0
+	switch {
+	case !c.piped() && hasSettings:
 		return usage("the settings of a pipeline need the topic that it writes to: add --read-topic")
 	case !c.piped():
 		return nil

@@ -37,7 +37,8 @@ func probeCapacity(ctx context.Context, cfg *Config, layout *client.Layout, part
 	c.Brokers = []string{sink.Addr()}
 	c.Rate = 0
 	c.Records = 0
-	c.TLS, c.SASL = TLSConfig{}, SASLConfig{}
+	c.TLS = TLSConfig{}
+	c.SASL = SASLConfig{}
 	c.Acked = nil
 	c.Verify = false
 	c.Transactions = false

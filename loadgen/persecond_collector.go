@@ -122,10 +122,13 @@ func (s *session) liveLag() int64 {
 	return s.lag()
 }
 
+// isSending reports whether the load has neither been stopped nor begun to drain.
+func (s *session) isSending() bool { return s.sending.Err() == nil && !s.draining.Load() }
+
 // running reports whether the load was sending until the end of an interval.
 func (s *session) running(iv *interval) bool {
 	end := s.end.Load()
-	return s.sending.Err() == nil && !s.draining.Load() && (end == 0 || iv.EndNs <= end)
+	return s.isSending() && (end == 0 || iv.EndNs <= end)
 }
 
 // decide steers or stops the load after an interval.
@@ -135,11 +138,12 @@ func (s *session) decide(iv *interval) error {
 	totals := s.crew.totals()
 	sum := &s.tally.sum
 	next := steerStep{End: s.steered.End, Silent: s.steered.Silent}
-	running := s.sending.Err() == nil && !s.draining.Load()
+	running := s.isSending()
+	awaitsSteady := cfg.UntilSteady && running && now < next.End
 	switch {
 	case s.backlog != nil && running:
 		next = s.backlog.next(now, s.lag(), sum)
-	case cfg.UntilSteady && running && now < next.End && s.tally.timed(s.warmEnd, next.End).levelFor(cfg.SteadyFor):
+	case awaitsSteady && s.tally.timed(s.warmEnd, next.End).levelFor(cfg.SteadyFor):
 		s.reachedSteady, next.End = true, min(next.End, s.clk.now())
 	}
 	if iv.Acked+iv.Failed+iv.Unknown > 0 || sum.answered() == totals.Sent {
@@ -182,7 +186,8 @@ func (s *session) progress(iv *interval) Progress {
 	if s.cfg.ConsumeOnly {
 		p.Acked, p.Rate = s.tally.sum.Consumed, float64(iv.Consumed)/float64(iv.EndNs-iv.StartNs)*1e9
 	}
-	if s.sending.Err() != nil || s.draining.Load() || end > 0 && iv.EndNs > end {
+	pastWindow := end > 0 && iv.EndNs > end
+	if !s.isSending() || pastWindow {
 		p.Phase = "drain"
 	} else if iv.Warmup {
 		p.Phase = "warmup"

@@ -116,13 +116,18 @@ func (iv *interval) seconds() int { return 1 + iv.absorbed }
 
 // extend adds the following interval. The lag is the higher of the two.
 func (iv *interval) extend(next *interval) error {
-	iv.EndNs, iv.Warmup, iv.absorbed = next.EndNs, next.Warmup, iv.absorbed+next.seconds()
+	iv.EndNs = next.EndNs
+	iv.Warmup = next.Warmup
+	iv.absorbed += next.seconds()
 	iv.Sent += next.Sent
 	iv.Acked += next.Acked
 	iv.Failed += next.Failed
-	iv.Unknown, iv.Consumed = iv.Unknown+next.Unknown, iv.Consumed+next.Consumed
-	iv.Backpressure, iv.Uncommitted = iv.Backpressure+next.Backpressure, iv.Uncommitted+next.Uncommitted
-	iv.Waiting, iv.Pause = higher(iv.Waiting, next.Waiting), max(iv.Pause, next.Pause)
+	iv.Unknown += next.Unknown
+	iv.Consumed += next.Consumed
+	iv.Backpressure += next.Backpressure
+	iv.Uncommitted += next.Uncommitted
+	iv.Waiting = higher(iv.Waiting, next.Waiting)
+	iv.Pause = max(iv.Pause, next.Pause)
 	if iv.Lag != nil && next.Lag != nil {
 		iv.Lag = new(max(*iv.Lag, *next.Lag))
 	}
@@ -184,7 +189,8 @@ func (h *history) restore() error {
 // histogram returns the interval's histogram for one kind of latency, or nil if it is empty.
 func (iv *interval) histogram(s series) (h *hdr.Histogram, err error) {
 	encoded := iv.encoded[s]
-	if at, sizes := iv.spooled.at, iv.spooled.sizes; sizes[s] > 0 {
+	if sizes := iv.spooled.sizes; sizes[s] > 0 {
+		at := iv.spooled.at
 		for _, size := range sizes[:s] {
 			at += int64(size)
 		}

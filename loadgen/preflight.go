@@ -80,7 +80,8 @@ func (s *session) preflight(ctx context.Context) error {
 
 // checkExisting rejects a topic that differs from the topic that the run was asked to create.
 func (c *Config) checkExisting(topic *client.Topic, configs topicConfigs) error {
-	if n, rf := len(topic.Leaders), topic.Replicas; c.Create && (n != c.Partitions || rf != c.RF) {
+	n, rf := len(topic.Leaders), topic.Replicas
+	if c.Create && (n != c.Partitions || rf != c.RF) {
 		return usage("topic %s exists with %d partitions and rf %d, want %d partitions and rf %d: "+
 			"choose another topic, or leave out --create", topic.Name, n, rf, c.Partitions, c.RF)
 	}

@@ -21,8 +21,11 @@ func (p *producer) nextPartition(size int) int32 {
 		p.room = p.load.cfg.Spread
 		if p.load.router != nil {
 			p.part = p.pickPartition()
-		} else if p.part += p.step; p.part >= p.partitions {
-			p.part %= p.step
+		} else {
+			p.part += p.step
+			if p.part >= p.partitions {
+				p.part %= p.step
+			}
 		}
 	}
 	return part

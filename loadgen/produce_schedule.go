@@ -194,7 +194,9 @@ func (p *producer) followSchedule(ctx context.Context) (err error) {
 		a.fill(due[:])
 		for i, at := range due {
 			at += l.win.start
-			if timed && at >= l.win.end.Load() || l.win.records > 0 && quota <= 0 {
+			pastWindow := timed && at >= l.win.end.Load()
+			quotaSent := l.win.records > 0 && quota <= 0
+			if pastWindow || quotaSent {
 				return nil
 			}
 			now, err := p.awaitDue(at, sl)

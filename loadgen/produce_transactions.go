@@ -180,7 +180,8 @@ func (t *transactor) settle(outcome transactionOutcome, asked int64) {
 	for _, part := range t.touched {
 		span := proof.Span{From: t.next[part], To: t.next[part] + t.sent[part], Transaction: t.number,
 			Aborted: outcome == aborted}
-		if ledger := &p.ledger.Parts[part]; outcome != committed {
+		if outcome != committed {
+			ledger := &p.ledger.Parts[part]
 			ledger.Uncommitted = append(ledger.Uncommitted, span)
 		}
 		t.next[part], t.sent[part] = span.To, 0

@@ -102,8 +102,8 @@ var (
 // Observe publishes the state of the load after a second.
 func (m *Metrics) Observe(sec *Second) {
 	s := sec.s
-	sum := &sec.s.tally.sum
-	totals := sec.s.crew.totals()
+	sum := &s.tally.sum
+	totals := s.crew.totals()
 	var list []prometheus.Metric
 	add := func(kind prometheus.ValueType, desc *prometheus.Desc, v int64, labels ...string) {
 		list = append(list, prometheus.MustNewConstMetric(desc, kind, float64(v), labels...))
@@ -124,7 +124,8 @@ func (m *Metrics) Observe(sec *Second) {
 	for _, kind := range kinds {
 		list = append(list, bucketed(durationDesc, s.tally.total[kind], seriesNames[kind]))
 	}
-	if f := totals.Found; s.cfg.VerifyLive {
+	if s.cfg.VerifyLive {
+		f := totals.Found
 		add(counter, verifiedDesc, f.Read)
 		lost := f.Truncated + max(0, f.Gaps-sum.Failed-sum.Unknown-sum.Uncommitted-f.Corrupted)
 		for kind, n := range map[string]int64{"lost": lost, "duplicated": f.Duplicated, "reordered": f.Reordered,

@@ -124,8 +124,8 @@ func (p *producer) noteBroker(e *epoch, s *slot, now int64, acked bool) {
 	if e.latest == nil || e.latestID != s.broker {
 		e.latest, e.latestID = e.brokers.of(s.broker), s.broker
 	}
-	_ = e.latest.Service.h.RecordValue(took)
-	if acked { // the value is within the histogram's range
+	_ = e.latest.Service.h.RecordValue(took) // the value is within the histogram's range
+	if acked {
 		e.latest.Acked++
 	}
 }
@@ -186,6 +186,9 @@ var outlierRules = []struct {
 func (b *Breakdown) findOutliers() {
 	for i := range b.Brokers {
 		one := &b.Brokers[i]
+		if one.Service == nil || one.ID == timeline.NoBroker {
+			continue
+		}
 		for _, rule := range outlierRules {
 			var others []int64
 			for k, other := range b.Brokers {
@@ -193,8 +196,7 @@ func (b *Breakdown) findOutliers() {
 					others = append(others, rule.of(other.Service))
 				}
 			}
-			if one.Service == nil || one.Outlier != "" || len(others) == 0 || one.ID == timeline.NoBroker ||
-				one.Acked+one.Errors < rule.recordsMin {
+			if one.Outlier != "" || len(others) == 0 || one.Acked+one.Errors < rule.recordsMin {
 				continue
 			}
 			slices.Sort(others)

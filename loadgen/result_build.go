@@ -38,7 +38,8 @@ func (s *session) result(v *Verification) *Result {
 		r.BytesPerS = r.MsgsPerS * float64(sum.Bytes) / float64(records)
 	}
 	s.setLatencies(r)
-	if n := sum.Transactions; cfg.Transactions {
+	if cfg.Transactions {
+		n := sum.Transactions
 		r.Detail.Transactions = &Transactions{Committed: n[committed], Aborted: n[aborted], Unknown: n[undecided],
 			Excluded: sum.TimedUncommitted}
 		if commits := s.outcome.Commits; commits != nil {
@@ -151,8 +152,9 @@ func (s *session) errors(t totals) map[string]int64 {
 	own, _ := s.errs.Snapshot()
 	all = addCounts(all, "", own)
 	// A live verification reports missing records itself, unless they are missing in a group.
-	if s.unread() > 0 && (!s.cfg.VerifyLive || s.cfg.Groups > 0) && s.crew.failure() == nil &&
-		!s.cfg.ConsumeOnly {
+	verificationReports := s.cfg.VerifyLive && s.cfg.Groups <= 0
+	unreported := s.unread() > 0 && !verificationReports
+	if unreported && s.crew.failure() == nil && !s.cfg.ConsumeOnly {
 		what := "stalled"
 		if s.unfinished == nil {
 			what = "missed records"

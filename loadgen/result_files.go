@@ -181,7 +181,10 @@ func (r *Result) WritePrometheus(path string) error {
 		"reordered": r.Reordered, "corrupted": r.Corrupted}
 	fates["unchecked"] = r.Unchecked
 	if r.Detail.Mode != modeRead {
-		fates["sent"], fates["acked"], fates["failed"], fates["unknown"] = &r.Sent, &r.Acked, &r.Failed, &r.Unknown
+		fates["sent"] = &r.Sent
+		fates["acked"] = &r.Acked
+		fates["failed"] = &r.Failed
+		fates["unknown"] = &r.Unknown
 	}
 	for fate, n := range fates {
 		if n != nil {

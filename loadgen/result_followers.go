@@ -21,7 +21,8 @@ type replicaSet struct {
 func (s *session) replicaSets() (list []replicaSet) {
 	for index, p := range s.outcome.Partitions {
 		_, partition := s.layout.Locate(int32(index))
-		if copies := s.topics.List[s.layout.TopicOf(int32(index))].Copies; p.Records > 0 {
+		if p.Records > 0 {
+			copies := s.topics.List[s.layout.TopicOf(int32(index))].Copies
 			list = append(list, replicaSet{s.lead[index], copies[partition], p.Sum / float64(p.Records)})
 		}
 	}
@@ -57,7 +58,9 @@ func suspectOf(broker int32, partitions []replicaSet) *suspect {
 		return nil
 	}
 	rule, least := outlierRules[0], slices.Min(followed)
-	s.leaders, s.slow, s.usual = distinct(s.leaders), timeseries.Median(followed), timeseries.Median(unrelated)
+	s.leaders = distinct(s.leaders)
+	s.slow = timeseries.Median(followed)
+	s.usual = timeseries.Median(unrelated)
 	if least < float64(rule.factor)*s.usual || least-s.usual < float64(rule.margin) || least <= slices.Max(unrelated) {
 		return nil
 	}

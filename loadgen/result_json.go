@@ -47,7 +47,9 @@ type Report struct {
 // includes the Verification if it has findings, or transactions or keys were verified, because the Report lacks fields.
 func (r *Result) document() any {
 	d, v := &r.Detail, r.Detail.Verification
-	if v != nil && v.Keys == 0 && d.Transactions == nil && d.Pipeline == nil && v.rareOffences() == "" {
+	plainRun := d.Transactions == nil && d.Pipeline == nil
+	verifiedWithoutKeys := v != nil && v.Keys == 0
+	if plainRun && verifiedWithoutKeys && v.rareOffences() == "" {
 		v = nil
 	}
 	return struct {

@@ -209,8 +209,15 @@ func (s seconds) response() *Quantiles {
 // levelSchedule reports whether the scheduled rate is the same in every second. Only such a run can be steady.
 func (c *Config) levelSchedule() bool {
 	p := &c.Profile
-	return c.Rate == 0 || p.Curve == nil && p.Arrivals != Step &&
-		(p.Arrivals != Burst || time.Second%p.BurstPeriod == 0)
+	switch {
+	case c.Rate == 0:
+		return true
+	case p.Curve != nil || p.Arrivals == Step:
+		return false
+	case p.Arrivals == Burst:
+		return time.Second%p.BurstPeriod == 0
+	}
+	return true
 }
 
 // testSteadiness tests whether throughput and latency were steady in the timed window, and stores the outcome in r.

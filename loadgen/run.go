@@ -160,7 +160,7 @@ func (s *session) rounds(ctx context.Context) (r *Result, err error) {
 		}
 		r = s.result(v)
 		switch {
-		case s.gone() && !change.back && ctx.Err() == nil && s.stopped.Load() == nil:
+		case s.gone() && !change.back && !s.stopRequested(ctx):
 			return r, client.Refusal(fmt.Errorf("%s, and did not return within %v", change.what, missingMax))
 		case s.cfg.ConsumeOnly && s.unfinished != nil:
 			return r, s.unfinished
@@ -212,7 +212,8 @@ func (s *session) connect(ctx context.Context) error {
 	if err := s.crew.tell(ctx, checkStep{s.lead}); err != nil {
 		return err
 	}
-	probe := cfg.Capacity <= 0 && cfg.ProbeDuration >= 0 && cfg.System == nil && s.earlier.rounds == 0
+	wantsProbe := cfg.Capacity <= 0 && cfg.ProbeDuration >= 0 && cfg.System == nil
+	probe := wantsProbe && s.earlier.rounds == 0
 	if probe && cfg.Progress != nil {
 		cfg.Progress(Progress{Phase: "probe", Of: cfg.ProbeDuration})
 	}

@@ -53,9 +53,10 @@ func (s *session) drive(ctx context.Context) error {
 	}
 	drainErr := s.drain(background)
 	var reached []int64
+	consumesOwnRecords := s.cfg.consumes() && !s.cfg.ConsumeOnly
 	if s.cfg.piped() && s.crew.failure() == nil {
 		s.awaitPipeline()
-	} else if s.cfg.consumes() && s.crew.failure() == nil && !s.cfg.ConsumeOnly && !s.gone() {
+	} else if consumesOwnRecords && s.crew.failure() == nil && !s.gone() {
 		drained := time.Now()
 		reached = s.awaitConsumers(ctx)
 		s.caughtUpIn = time.Since(drained)

@@ -45,7 +45,9 @@ func (s *session) takeMark() (m mark) {
 	})
 	asked := s.clk.now()
 	m.ends, m.at = s.first, s.clk.wallAt(asked)
-	if s.cfg.Warmup == 0 || s.cfg.System != nil || s.cfg.Transactions || s.cfg.ConsumeOnly || m.err != nil {
+	rateFromOffsets := !s.cfg.Transactions && !s.cfg.ConsumeOnly
+	needsNewOffsets := rateFromOffsets && s.cfg.Warmup != 0 && s.cfg.System == nil
+	if !needsNewOffsets || m.err != nil {
 		return m
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), s.cfg.markTimeout())
@@ -127,7 +129,9 @@ func (s *session) awaitVisible() error {
 		}
 		now := clk.now()
 		if hidden := s.hidden(ends); hidden != left {
-			if at := clk.wallAt(now); at.After(s.ended) && (left >= 0 || s.cfg.Acks == AcksNone && hidden > 0) {
+			// The first poll has no earlier count. It extends the window only at acks 0, if records are still hidden.
+			stillAppearing := left >= 0 || s.cfg.Acks == AcksNone && hidden > 0
+			if at := clk.wallAt(now); at.After(s.ended) && stillAppearing {
 				s.ended = at
 			}
 			left, moved = hidden, now

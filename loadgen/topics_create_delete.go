@@ -32,9 +32,9 @@ func (s *session) cleanUp(ctx context.Context, r *Result, err error) error {
 	}
 	switch made := s.topics.Made(); {
 	case !s.cfg.Delete || len(made) == 0:
-	case r != nil && (r.Violation() != "" || verifies && !r.Detail.Verification.clean()):
+	case r != nil && r.hasFindings(verifies):
 		r.Detail.Kept = true
-	case r == nil && verifies && s.tally != nil && s.tally.sum.Acked > 0 && !errors.Is(err, ErrNothingAcked):
+	case r == nil && verifies && s.anyAcked(err):
 		return fmt.Errorf("%w; topic %s is kept: its records were not verified", err,
 			strings.Join(made[:min(len(made), 10)], ", "))
 	default:
@@ -44,6 +44,16 @@ func (s *session) cleanUp(ctx context.Context, r *Result, err error) error {
 		return errors.Join(err, s.topics.Remove(ctx, s.cfg.ConnectTimeout))
 	}
 	return err
+}
+
+// hasFindings reports whether the result has a violation, or whether a run that verifies was not found clean.
+func (r *Result) hasFindings(verifies bool) bool {
+	return r.Violation() != "" || verifies && !r.Detail.Verification.clean()
+}
+
+// anyAcked reports whether any record was acknowledged in a run that ended with err.
+func (s *session) anyAcked(err error) bool {
+	return s.tally != nil && s.tally.sum.Acked > 0 && !errors.Is(err, ErrNothingAcked)
 }
 
 // adminTimeout limits an operation that concerns all topics.

@@ -39,7 +39,8 @@ func (w *topicWatch) see(states []client.State) bool {
 	usable, missing := true, false
 	for i, now := range states {
 		then := &w.topics[i]
-		switch usable = usable && now.Usable(); {
+		usable = usable && now.Usable()
+		switch {
 		case now.Missing():
 			c.what = fmt.Sprintf("topic %s was deleted", then.Name)
 			c.gone = true
@@ -89,7 +90,12 @@ func (s *session) gone() bool { return s.cfg.UntilStopped && s.topicChange().gon
 
 // renews reports whether another round follows.
 func (s *session) renews(ctx context.Context) bool {
-	return s.cfg.UntilStopped && s.topicChange().back && ctx.Err() == nil && s.stopped.Load() == nil
+	return s.cfg.UntilStopped && s.topicChange().back && !s.stopRequested(ctx)
+}
+
+// stopRequested reports whether ctx has ended, or Config.Watch has stopped the run.
+func (s *session) stopRequested(ctx context.Context) bool {
+	return ctx.Err() != nil || s.stopped.Load() != nil
 }
 
 // earlierRounds holds what the rounds before the current round have counted.
@@ -113,7 +119,9 @@ func (s *session) renew(ctx context.Context, found *Verification) error {
 	if err := s.topics.Await(listing, true); err != nil {
 		return err
 	}
-	s.layout, s.lead, s.run = s.topics.Layout, s.topics.Leaders, rand.Uint64()
+	s.layout = s.topics.Layout
+	s.lead = s.topics.Leaders
+	s.run = rand.Uint64()
 	s.outcome = outcome{Lag: s.outcome.Lag, Last: s.outcome.Last}
 	s.facts = nil
 	s.behind = nil

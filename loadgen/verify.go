@@ -76,8 +76,9 @@ func (s *session) verify(ctx context.Context) (*Verification, error) {
 // reached the end offsets, unless the verification explains that.
 func (s *session) checkConsumers(v *Verification) error {
 	sum := &s.tally.sum
+	onlyVerifiers := s.cfg.VerifyLive && s.cfg.Groups == 0
 	switch {
-	case s.cfg.Consumers == 0 || s.cfg.VerifyLive && s.cfg.Groups == 0 || s.cfg.Acks != AcksAll:
+	case s.cfg.Consumers == 0 || onlyVerifiers || s.cfg.Acks != AcksAll:
 	case s.gone() && s.earlier.found != nil:
 		v.Missed = s.earlier.found.Missed
 	case s.gone():
@@ -143,7 +144,8 @@ func (v verifyStep) apply(ctx context.Context, l *load) (_ any, err error) {
 
 // verifierOf returns the index of the process that verifies a partition.
 func (l *load) verifierOf(index int32) int {
-	if n, _ := l.directConsumers(); l.cfg.VerifyLive {
+	if l.cfg.VerifyLive {
+		n, _ := l.directConsumers()
 		return int(index) % n % l.part.Of
 	}
 	return int(index) % l.part.Of

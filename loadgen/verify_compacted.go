@@ -40,8 +40,9 @@ func (c *Config) validateCompaction() error {
 // checkCompacted rejects a run that is to verify a compacted topic, but would be unable to check the last values.
 func (c *Config) checkCompacted(topic string, configs topicConfigs) error {
 	var need string
+	verifiesCompacted := c.Verify && configs.compacts()
 	switch w := &c.Workload; {
-	case !c.Verify || !configs.compacts() || c.piped() || w.TopicShapes != nil: // see Config.ofTopic
+	case !verifiesCompacted || c.piped() || w.TopicShapes != nil: // see Config.ofTopic
 		return nil
 	case w.Keys.Kind == "none" || w.Samples != nil && len(w.Samples.Keys) > 0:
 		need = "generated keys: give --keys, such as uniform:1000000, without --keys-from"

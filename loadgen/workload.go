@@ -53,12 +53,18 @@ func (w *Workload) setDefaults() {
 
 func (w *Workload) validate() error {
 	s, k := &w.Size, &w.Keys
+	fixed, logNormal := s.Fixed != 0, s.Mean != 0
+	mixed := s.Mix != nil
+	meanInRange := s.Mean > proof.HeaderBytes && s.Mean <= s.Max
+	sigmaInRange := s.Sigma > 0 && s.Sigma <= 4
+	hotInRange := k.Hot >= 1 && k.Hot <= k.Count
+	shareInRange := k.Share >= 0 && k.Share <= 1
 	switch {
-	case s.Fixed != 0 && s.Mean != 0 || s.Mix != nil && (s.Fixed != 0 || s.Mean != 0):
+	case fixed && logNormal, mixed && (fixed || logNormal):
 		return usage("a record size must be only one of fixed, log-normal and mixed")
 	case s.Fixed < 0 || s.max() > recordBytesMax:
 		return usage("size %s: want 1 to %d bytes", s, recordBytesMax)
-	case s.Mean != 0 && (s.Mean <= proof.HeaderBytes || s.Mean > s.Max || !(s.Sigma > 0 && s.Sigma <= 4)):
+	case logNormal && !(meanInRange && sigmaInRange):
 		return usage("size %s: want a mean between %d and the maximum, and a sigma in (0, 4]", s, proof.HeaderBytes+1)
 	case !(w.Compressibility >= 0 && w.Compressibility <= 1):
 		return usage("compressibility %v: want 0 to 1", w.Compressibility)
@@ -68,7 +74,7 @@ func (w *Workload) validate() error {
 		return usage("keys: %d distinct keys, want 1 to %d", k.Count, keyCountMax)
 	case k.Kind == "zipf" && !(k.Skew > 1 && k.Skew <= 10):
 		return usage("keys: the zipf skew is %v, but must be above 1 and at most 10", k.Skew)
-	case k.Kind == "hot" && (k.Hot < 1 || k.Hot > k.Count || !(k.Share >= 0 && k.Share <= 1)):
+	case k.Kind == "hot" && !(hotInRange && shareInRange):
 		return usage("keys: %d hot keys of %d with share %v: want 1 to COUNT hot keys and a share of 0 to 1", k.Hot,
 			k.Count, k.Share)
 	}

@@ -131,7 +131,11 @@ func (w *workloadReader) overrideTopicShapes(load *Workload, configs map[string]
 	keyless := w.given("keys") && load.Keys.Kind == "none"
 	load.TopicShapes, _ = load.TopicShapes.Without(func(name string) bool {
 		_, configured := configs[name]
-		return configured || keyless && name == "tombstones" || w.table.Find(name) != nil && w.given(name)
+		needsKeys := name == "tombstones"
+		if configured || keyless && needsKeys {
+			return true
+		}
+		return w.table.Find(name) != nil && w.given(name)
 	})
 }
 
@@ -208,13 +212,15 @@ func (w *workloadReader) checkPace(cfg *Config) error {
 		}
 		return w.keyError("", "the file sets no pace: %s", ways)
 	}
+	noLength := cfg.Duration == 0 && cfg.Records == 0
 	for _, key := range []string{"duration", "records"} {
-		if w.has(key) && cfg.Duration == 0 && cfg.Records == 0 && !w.overridden(key) {
+		if w.has(key) && noLength && !w.overridden(key) {
 			return w.keyError(key, "%s: want a value above 0", key)
 		}
 	}
-	if w.has("producers") && !w.given("producers") && cfg.Producers == 0 && cfg.ClosedLoop == 0 &&
-		(!cfg.ConsumeOnly || cfg.Consumers+cfg.Groups == 0) {
+	onlyConsumes := cfg.ConsumeOnly && cfg.Consumers+cfg.Groups != 0
+	lacksClients := cfg.Producers == 0 && cfg.ClosedLoop == 0 && !onlyConsumes
+	if w.has("producers") && !w.given("producers") && lacksClients {
 		return w.keyError("producers", "producers: want a value above 0, or 0 with groups or consumers")
 	}
 	return nil
@@ -224,12 +230,14 @@ func (w *workloadReader) checkPace(cfg *Config) error {
 // depends.
 func (w *workloadReader) checkUnused(cfg *Config) error {
 	for key, of := range map[string]Arrivals{"burst": Burst, "steps": Step} {
-		if w.has(key) && !w.doc.Empty(key) && !w.overridden("arrivals") && cfg.Profile.Arrivals != of {
+		hasValue := w.has(key) && !w.doc.Empty(key)
+		if hasValue && !w.overridden("arrivals") && cfg.Profile.Arrivals != of {
 			return w.keyError(key, "%s does nothing without arrivals: %s", key, of)
 		}
 	}
-	if a := cfg.Profile.Arrivals; w.has("arrivals") && !w.overridden("arrivals") && cfg.Rate == 0 && a != "" &&
-		a != Uniform {
+	a := cfg.Profile.Arrivals
+	lacksRate := cfg.Rate == 0 && a != "" && a != Uniform
+	if w.has("arrivals") && !w.overridden("arrivals") && lacksRate {
 		return w.keyError("arrivals", "arrivals: %s does nothing without rate", a)
 	}
 	if producers, _ := setting.ParseCount(w.text("producers")); producers > 0 && cfg.ClosedLoop > 0 &&

@@ -2,7 +2,6 @@ package loadgen
 
 import (
 	"fmt"
-	"math"
 	"math/rand/v2"
 	"strconv"
 	"strings"
@@ -29,7 +28,8 @@ func ParseKeys(text string) (Keys, error) {
 	var num [4]float64
 	for i, s := range f[1:] {
 		v, err := strconv.ParseFloat(s, 64)
-		if err != nil || v < 0 || math.IsNaN(v) || v > keyCountMax {
+		inRange := v >= 0 && v <= keyCountMax // false for NaN
+		if err != nil || !inRange {
 			return Keys{}, bad
 		}
 		num[i+1] = v

@@ -149,11 +149,12 @@ func decimal(v float64) string { return strconv.FormatFloat(v, 'f', -1, 64) }
 
 // translatePace translates the rate and the durations.
 func (w *workloadReader) translatePace(o *openMessagingFile, cfg *Config) error {
+	onlyConsumes := len(o.ConsumeOnly) > 0 || o.Producers == 0 && w.has("producersPerTopic")
 	switch {
 	case len(o.RateList) > 0:
 		w.translated("rate-curve", "producerRateList", o.rateCurve())
 	case w.overridden("rate"):
-	case o.ProducerRate == 0 && (len(o.ConsumeOnly) > 0 || o.Producers == 0 && w.has("producersPerTopic")):
+	case o.ProducerRate == 0 && onlyConsumes:
 	case o.ProducerRate >= saturatingRate:
 		w.translated("saturate", "producerRate", "true")
 		w.note("producerRate: %.0f means no limit: the load saturates the cluster", o.ProducerRate)
@@ -316,10 +317,11 @@ func (w *workloadReader) translateValues(o *openMessagingFile, cfg *Config, rng 
 		o.Size = 1024
 	}
 	var values [][]byte
+	ratioOutOfRange := o.RandomBytes < 0 || o.RandomBytes > 1
 	switch {
 	case o.Size < 1 || o.Size > recordBytesMax:
 		return w.doc.Errorf("messageSize", "messageSize %d: want 1 to %d bytes", o.Size, recordBytesMax)
-	case o.Random && (o.RandomBytes < 0 || o.RandomBytes > 1 || o.PoolSize < 0):
+	case o.Random && (ratioOutOfRange || o.PoolSize < 0):
 		return w.doc.Errorf("useRandomizedPayloads", "want a randomBytesRatio of 0 to 1 and a positive pool size")
 	case w.overridden("values-from") || !o.Random && o.PayloadFile == "":
 		w.translateCompressibility(o)
@@ -331,7 +333,8 @@ func (w *workloadReader) translateValues(o *openMessagingFile, cfg *Config, rng 
 			return w.doc.Errorf("payloadFile", "payloadFile: %w", err)
 		}
 	}
-	if s := cfg.Workload.ownSamples(); o.Size >= proof.HeaderBytes {
+	s := cfg.Workload.ownSamples()
+	if o.Size >= proof.HeaderBytes {
 		s.Bodies = values
 	} else {
 		s.Values = values

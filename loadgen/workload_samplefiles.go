@@ -106,7 +106,7 @@ func readLines[T any](path string, parse func(line []byte) (T, error)) (samples 
 			continue
 		case len(line) > recordBytesMax:
 			return nil, fmt.Errorf("%s:%d: %w", path, number, errSampleTooLarge)
-		case len(samples) == 0 && len(trimmed) == 1 && (trimmed[0] == '{' || trimmed[0] == '['):
+		case len(samples) == 0 && (string(trimmed) == "{" || string(trimmed) == "["):
 			return nil, fmt.Errorf("%s:%d: this JSON spans several lines: want one sample per line, as jq -c writes it",
 				path, number)
 		}

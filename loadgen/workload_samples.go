@@ -165,13 +165,16 @@ func (p *producer) setContents(s *slot) (header []byte, crc uint32) {
 		return p.setTopicContents(s)
 	}
 	c := p.load.contents
-	if len(p.slots) == 1 && !p.draws.sizes.fixed() && (c == nil || len(c.values) == 0) {
+	generatesValues := c == nil || len(c.values) == 0
+	if len(p.slots) == 1 && !p.draws.sizes.fixed() && generatesValues {
 		s.setSize(p.draws.size())
 	}
 	s.rec.Value, crc = s.value[:s.size], s.body
 	detached := s.size < proof.HeaderBytes
 	if value := p.rare.take(); value != nil {
-		s.rec.Value, crc, detached = value, proof.Checksum(0, value), true
+		s.rec.Value = value
+		crc = proof.Checksum(0, value)
+		detached = true
 	} else if detached {
 		s.rec.Value = s.value[proof.HeaderBytes:][:s.size]
 	}

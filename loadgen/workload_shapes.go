@@ -63,22 +63,31 @@ func (w Workload) meanBytes(tombstones float64) float64 {
 
 func (c *Config) validateShapes() error {
 	w, curve := &c.Workload, c.Profile.Curve != nil
-	switch a := c.Profile.Arrivals; {
-	case curve && (c.Rate == 0 || a == Burst || a == Step):
+	a := c.Profile.Arrivals
+	otherPace := c.Rate == 0 || a == Burst || a == Step
+	variableWindow := c.Records > 0 || c.Backlog > 0 || c.UntilSteady
+	switch {
+	case curve && otherPace:
 		return usage("a rate curve sets the pace, so it excludes closed-loop, saturate, and burst or step arrivals")
-	case curve && (c.Records > 0 || c.Backlog > 0 || c.UntilSteady):
+	case curve && variableWindow:
 		return usage("a rate curve needs a fixed window, so it excludes records, until-steady and a backlog")
 	case w.HeaderBytes != 0 && (w.HeaderBytes < paddingMin || w.HeaderBytes > paddingMax):
 		return usage("header-bytes %d: want %d to %d", w.HeaderBytes, paddingMin, paddingMax)
 	case w.HeaderBytes > 0 && w.Samples != nil && len(w.Samples.Headers) > 0:
 		return usage("the settings header-bytes and headers-from exclude each other")
-	case c.System != nil && (w.Weights != nil || w.HeaderBytes > 0 || w.Size.least() < proof.HeaderBytes):
+	case c.System != nil && w.shapeNeedsKafka():
 		return usage("weights, record headers and values below %d bytes need the Kafka protocol", proof.HeaderBytes)
 	}
 	if err := w.Weights.Check(c.topicCount()); err != nil {
 		return usage("%w", err)
 	}
 	return c.validateTopicShapes()
+}
+
+// shapeNeedsKafka reports whether the workload has weights, record headers, or values that are too small for the
+// verification data, which is then sent in a record header.
+func (w *Workload) shapeNeedsKafka() bool {
+	return w.Weights != nil || w.HeaderBytes > 0 || w.Size.least() < proof.HeaderBytes
 }
 
 // weighsTopics reports whether the topics have weights. Every producer then writes to every topic.

@@ -99,7 +99,8 @@ func ParseSize(text string) (Size, error) {
 	if len(f) > 3 {
 		s.Max, errs[2] = shape.ParseBytes(f[3])
 	}
-	if errors.Join(errs[:]...) != nil || s.mean() <= 0 || len(f) > 4 || len(f) > 1 && f[0] != "lognormal" {
+	unknownForm := len(f) > 4 || len(f) > 1 && f[0] != "lognormal"
+	if errors.Join(errs[:]...) != nil || s.mean() <= 0 || unknownForm {
 		return Size{}, usage("size %q: want bytes such as 1024 or 1KB, a mix such as 100=9,1KB-64KB=1, or "+
 			"lognormal:MEAN[:SIGMA[:MAX]]", text)
 	}
@@ -158,7 +159,9 @@ func (l *load) splitSizes(producer int) (Workload, *rareSizes) {
 func (r *rareSizes) take() []byte {
 	if r == nil {
 		return nil
-	} else if r.due += r.share; r.due < 1 {
+	}
+	r.due += r.share
+	if r.due < 1 {
 		return nil
 	}
 	size := r.size()
