@@ -85,7 +85,9 @@ func podMetrics(address string) (_ string, port int, err error) {
 	if strings.Contains(text, ":") {
 		host, text, _ = net.SplitHostPort(address) // an invalid address has no port
 	}
-	if port, err = strconv.Atoi(text); err != nil || port < 1 || port > 65535 || port == fleet.Port {
+	port, err = strconv.Atoi(text)
+	usable := port >= 1 && port <= 65535 && port != fleet.Port
+	if err != nil || !usable {
 		return "", 0, fmt.Errorf("--metrics %q: want a port from 1 to 65535, except the agents' port %d", address,
 			fleet.Port)
 	}

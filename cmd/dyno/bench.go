@@ -52,7 +52,8 @@ func newBenchCommand() *cobra.Command {
 		Example:   benchExamples,
 		ValidArgs: []string{"produce", "peers"},
 		Args: func(_ *cobra.Command, args []string) error {
-			if len(args) > 1 || len(args) == 1 && args[0] != "produce" && args[0] != "peers" {
+			unknownSuite := len(args) == 1 && args[0] != "produce" && args[0] != "peers"
+			if len(args) > 1 || unknownSuite {
 				return usageError("unknown suite %q: want produce or peers", args[len(args)-1])
 			}
 			return nil

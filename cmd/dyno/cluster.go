@@ -160,7 +160,8 @@ progress. Clients are not interrupted. A node that is down keeps its replicas. O
   dyno cluster rebalance --empty 4     # before removing node 4
   dyno cluster rebalance --cancel      # cancel the unfinished moves`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if r.Cancel && (r.DryRun || c.JSON || len(r.Empty) > 0) {
+			hasPlanFlags := r.DryRun || c.JSON || len(r.Empty) > 0
+			if r.Cancel && hasPlanFlags {
 				return usageError("--cancel cannot be combined with --dry-run, --empty or --json")
 			}
 			return c.Rebalance(cmd.Context(), r)

@@ -67,6 +67,20 @@ type compareFlags struct {
 	agents agentFlags // only dyno compare has these flags
 }
 
+// comparesClusters reports whether a flag was given that selects a comparison of clusters. The flags --workload and
+// --rate do not count if the comparison of commits has taken them.
+func (fl *compareFlags) comparesClusters(given func(name string) bool) bool {
+	return slices.ContainsFunc(clusterPairNames, func(name string) bool {
+		switch name {
+		case "workload":
+			return given(name) && fl.cfg.Workload == ""
+		case "rate":
+			return given(name) && fl.cfg.Rate == ""
+		}
+		return given(name)
+	})
+}
+
 // newCompareCommand returns `dyno compare`.
 func newCompareCommand() *cobra.Command {
 	var fl compareFlags
@@ -89,10 +103,7 @@ func newCompareCommand() *cobra.Command {
 					fl.cfg.Rate = cmp.Or(cmd.Flag("rate").Value.String(), "0")
 				}
 			}
-			if slices.ContainsFunc(clusterPairNames, func(name string) bool {
-				return given(name) && (name != "workload" || fl.cfg.Workload == "") &&
-					(name != "rate" || fl.cfg.Rate == "")
-			}) {
+			if fl.comparesClusters(given) {
 				fl.cfg.Clusters, err = &clusters.cfg, clusters.apply(cmd, &fl.agents)
 			} else {
 				err = findProject(cmd, &fl.cfg.Project)
@@ -225,7 +236,9 @@ func addLimitFlags(cmd *cobra.Command, limits *paired.Limits) {
 func checkLimits(cmd *cobra.Command) error {
 	for _, name := range []string{"steal-max", "foreign-max", "memory-max"} {
 		share, err := cmd.Flags().GetFloat64(name)
-		if f := cmd.Flags().Lookup(name); err != nil || f.Changed && !(share > 0 && share <= 1) {
+		f := cmd.Flags().Lookup(name)
+		inRange := share > 0 && share <= 1
+		if err != nil || f.Changed && !inRange {
 			return usageError("--%s %s: want a share above 0 and up to 1: 0.05 is 5 %%", name, f.Value)
 		}
 	}

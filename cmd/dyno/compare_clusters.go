@@ -92,14 +92,25 @@ func (fl *clusterPairFlags) apply(cmd *cobra.Command, agents *agentFlags) error 
 	}
 	c.Load.Create = true // the workload's partitions and topic configs apply only to new topics
 	err := fl.settings.readWorkload(cmd, fl.workload, &c.Load, func(flag string) bool {
+		if flag == "saturate" {
+			return saturates
+		}
 		applies := slices.Contains([]string{"rate", "partitions", "agents", "agents-ssh"}, flag)
-		return flag == "saturate" && saturates || applies && given(flag)
+		return applies && given(flag)
 	})
-	if own := (loadgen.Config{}); err == nil && saturates && fl.workload != "" &&
-		loadgen.ApplyWorkloadFile(fl.workload, &own, nil) == nil && own.Profile.Curve != nil {
+	if err == nil && saturates && fl.workloadHasCurve() {
 		printWorkloadNotes(cmd, fl.workload, []string{"the rate curve is ignored, because --saturate sets the pace"})
 	}
 	return err
+}
+
+// workloadHasCurve reports whether a workload file was given that sets a rate curve.
+func (fl *clusterPairFlags) workloadHasCurve() bool {
+	if fl.workload == "" {
+		return false
+	}
+	var own loadgen.Config
+	return loadgen.ApplyWorkloadFile(fl.workload, &own, nil) == nil && own.Profile.Curve != nil
 }
 
 // applyImages checks the flags of a comparison of images.
@@ -113,7 +124,8 @@ func (fl *clusterPairFlags) applyImages(cmd *cobra.Command, agents *agentFlags) 
 		}
 		return nil
 	}
-	switch images.Timeout = agents.timeout; {
+	images.Timeout = agents.timeout
+	switch {
 	case images.A == "" || images.B == "":
 		return usageError("want both --a-image and --b-image")
 	case !agents.kubernetes && !agents.pack:

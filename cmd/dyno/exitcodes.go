@@ -32,7 +32,8 @@ func oneLine(err error) string {
 // `dyno bisect --step` becomes exitAbort.
 func exitCode(err error, args []string) int {
 	code := cmp.Or(exitcode.Of(err), exitcode.Usage)
-	if code == exitcode.Usage && len(args) > 0 && args[0] == "bisect" && slices.Contains(args, "--step") {
+	bisectStep := len(args) > 0 && args[0] == "bisect" && slices.Contains(args, "--step")
+	if code == exitcode.Usage && bisectStep {
 		return exitAbort
 	}
 	return code

@@ -196,8 +196,8 @@ func latencyCaveat(r *gate.Report) string {
 // selectProject restricts the gate to the time check in the repository of another broker, which has no counters.
 func (f *gateFlags) selectProject(cmd *cobra.Command) error {
 	project := &f.time.cfg.Project
-	if *project == "" && (f.check == checkCounters || f.write || f.counters.Counters != "" ||
-		cmd.Flags().Changed("baseline")) {
+	hasCounterFlags := f.write || f.counters.Counters != "" || cmd.Flags().Changed("baseline")
+	if *project == "" && (f.check == checkCounters || hasCounterFlags) {
 		return nil // the counter check works in any directory
 	}
 	if err := findProject(cmd, project); err != nil || *project == "" {
@@ -225,6 +225,8 @@ func (f *gateFlags) validate(cmd *cobra.Command) error {
 		f.check = checkAll
 	}
 	f.check = cmp.Or(f.check, checkCounters)
+	hasTimeFlags := f.time.cfg.Config != "" || f.time.cfg.Micro
+	timesBrokers := f.check != checkCounters && f.check != checkLatency && !f.time.cfg.Micro
 	switch {
 	case cmd.Flags().Changed("base") && !base:
 		return usageError("--base is empty: name a commit. " +
@@ -240,9 +242,9 @@ func (f *gateFlags) validate(cmd *cobra.Command) error {
 		return usageError("--config applies only to the time check: the counter replay takes no settings")
 	case f.time.cfg.Config != "" && f.time.cfg.Micro:
 		return usageError("--config configures brokers, but --micro starts none: omit --micro")
-	case f.check == checkLatency && (f.time.cfg.Config != "" || f.time.cfg.Micro || f.write):
+	case f.check == checkLatency && (hasTimeFlags || f.write):
 		return usageError("the latency check takes none of --config, --micro and --write-baseline")
-	case !f.time.opt.Disk.IsZero() && (f.check == checkCounters || f.check == checkLatency || f.time.cfg.Micro):
+	case !f.time.opt.Disk.IsZero() && !timesBrokers:
 		return usageError("--disk applies only to the time check with brokers: use --base REV, without --micro, " +
 			"--check counters or --check latency")
 	case f.counts() && head:
@@ -257,9 +259,10 @@ func (f *gateFlags) removeStaleOutput(cmd *cobra.Command) error {
 	if f.write {
 		return nil
 	}
-	timed := f.check == checkTime || f.check == checkAll || f.check == "" && cmd.Flags().Changed("base")
+	checksAll := f.check == checkAll || f.check == "" && cmd.Flags().Changed("base")
+	timed := checksAll || f.check == checkTime
 	err := f.time.removeVerdictIf(timed)
-	if timed && f.check != checkTime || f.check == checkLatency {
+	if checksAll || f.check == checkLatency {
 		err = errors.Join(err, bench.ForgetLatencies(f.time.opt))
 	}
 	if !f.counts() {

@@ -42,10 +42,11 @@ An offset outside a partition's log is replaced by the nearest end of the log.`,
   dyno group reset-offsets billing --to +1 --topic orders --partitions 3  # skip one record
   dyno group reset-offsets audit --to latest --topic orders --create      # prepare a new group`,
 		PreRunE: func(cmd *cobra.Command, _ []string) (err error) {
+			needsTopic := len(r.Partitions) > 0 || r.Create
 			switch {
 			case to == "":
 				return usageError("--to is required, such as --to earliest; see: %s --help", cmd.CommandPath())
-			case len(r.Topics) == 0 && (cmd.Flags().Changed("topic") || len(r.Partitions) > 0 || r.Create):
+			case len(r.Topics) == 0 && (cmd.Flags().Changed("topic") || needsTopic):
 				return usageError("want --topic with the name of a topic")
 			}
 			r.To, err = kafkactl.ParsePosition(to, time.Now())

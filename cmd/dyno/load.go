@@ -119,12 +119,13 @@ func (fl *loadFlags) applyLoad(cmd *cobra.Command, cfg *loadgen.Config) error {
 func (fl *loadFlags) checkFlags(cmd *cobra.Command, cfg *loadgen.Config) error {
 	given, saturates := cmd.Flags().Changed, fl.settings.isOn("saturate")
 	paced := given("rate") || given("rate-curve") || cfg.ClosedLoop != 0
+	emptyWorkload := given("workload") && fl.workload == ""
 	switch {
 	case given("saturate") && saturates == paced:
 		return usageError("want one of --rate, --closed-loop and --saturate")
 	case cfg.Groups > 0 && given("consumers") && cfg.Consumers == 0:
 		return usageError("--consumers 0: each group needs at least one consumer")
-	case given("workload") && fl.workload == "" && !paced && !saturates:
+	case emptyWorkload && !paced && !saturates:
 		return usageError("--workload is empty: name a file, or give --rate, --closed-loop or --saturate")
 	}
 	for _, s := range fl.settings.table {

@@ -26,7 +26,8 @@ const (
 // slack and executes itself again. This happens in init, which runs on the main thread, because exec keeps only the
 // calling thread's parent-death signal. After an error, the node runs with the default slack.
 func init() {
-	if len(os.Args) < 2 || os.Args[1] != "serve" || runtime.GOMAXPROCS(0) < 2 || timerSlack() != defaultTimerSlack {
+	serves := len(os.Args) >= 2 && os.Args[1] == "serve"
+	if !serves || runtime.GOMAXPROCS(0) < 2 || timerSlack() != defaultTimerSlack {
 		return
 	}
 	fallback.TimerSlack.Note(restartWithSlack())

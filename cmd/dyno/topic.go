@@ -46,8 +46,9 @@ const manyNames = -1
 // command makes cmd check that it has the given number of names, connect to the cluster, and call run.
 func (k *kafkaTool) command(cmd *cobra.Command, count int, run func(context.Context, []string) error) *cobra.Command {
 	cmd.Args = func(cmd *cobra.Command, names []string) error {
+		rightCount := len(names) == count || count == manyNames && len(names) > 0
 		// The error does not quote the arguments, because one of them may be part of a password.
-		if slices.Contains(names, "") || len(names) != count && (count != manyNames || len(names) == 0) {
+		if slices.Contains(names, "") || !rightCount {
 			return usageError("wrong number of names, or an empty name: want %s", cmd.UseLine())
 		}
 		if k.Timeout < time.Second {

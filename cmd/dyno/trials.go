@@ -59,7 +59,10 @@ func newTrialsCommand() *cobra.Command {
 				return err
 			}
 			if resample != 0 {
-				if resample < 0 || count > 0 || !(taken >= 0 && taken < 1) || !(worse > 0 && worse < 1) {
+				takenInRange := taken >= 0 && taken < 1
+				worseInRange := worse > 0 && worse < 1
+				sharesInRange := takenInRange && worseInRange
+				if resample < 0 || count > 0 || !sharesInRange {
 					return usageError(
 						"--resample N needs N above 0, no --count, and --taken and --worse between 0 and 1")
 				}
@@ -99,10 +102,12 @@ func newTrialsCommand() *cobra.Command {
 
 // checkResampling rejects the flags that would have no effect with or without --resample and --from.
 func checkResampling(cmd *cobra.Command, resample int) error {
-	switch given := cmd.Flags().Changed; {
+	given := cmd.Flags().Changed
+	conflictsWithFrom := given("taken") || given("micro") || given("metric")
+	switch {
 	case resample == 0 && (given("taken") || given("worse")):
 		return usageError("--taken and --worse apply only to resampling: add --resample")
-	case given("from") && (resample == 0 || given("taken") || given("micro") || given("metric")):
+	case given("from") && (resample == 0 || conflictsWithFrom):
 		return usageError("--from needs --resample, and cannot be combined with --taken, --micro or --metric")
 	case resample != 0 && given("long"):
 		return usageError("--long applies only when running trials: resampling uses the form of the latest trial")

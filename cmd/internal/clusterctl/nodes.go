@@ -82,7 +82,9 @@ func (c *Client) RemoveNode(ctx context.Context, node int32) error {
 		return err
 	}
 	empty := c.rebalanceQuery(Rebalance{Empty: []string{fmt.Sprint(node)}})
-	for reported, planned, rejected := 0, false, 0; ; {
+	var reported, rejected int
+	planned := false
+	for {
 		s, b, err := c.nodeStatus(ctx, node)
 		if err != nil {
 			return err

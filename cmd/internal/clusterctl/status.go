@@ -227,7 +227,8 @@ func printGossip(w io.Writer, s *engine.ClusterStatus) {
 	for _, m := range s.Gossip {
 		fmt.Fprintf(w, "%d\t%s\t%s\t%s\t%s\t%s",
 			m.Node, m.State, time.Since(m.Since).Round(time.Second), text(m.Peer), text(m.Kafka), text(m.Rack))
-		if l := m.Load; s.Health == nil {
+		if s.Health == nil {
+			l := m.Load
 			fmt.Fprintf(w, "\t%d\t%d\t%d\t%.1f", l.Leaders, l.Replicas, l.InBytes, float64(l.DiskFree)/1e9)
 		}
 		fmt.Fprintln(w)
@@ -237,8 +238,7 @@ func printGossip(w io.Writer, s *engine.ClusterStatus) {
 // printPartitions prints all partitions, or only the first partitions that are being moved.
 func printPartitions(w io.Writer, s *engine.ClusterStatus, all bool) error {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	shown := 0
-	moves := 0
+	var shown, moves int
 	policies := map[string]string{}
 	for i := 0; s.Health != nil && i < len(s.Health.Topics); i++ {
 		policies[s.Health.Topics[i].Name] = textfile.PrintableLine(s.Health.Topics[i].CleanupPolicy)

@@ -252,8 +252,8 @@ func (c *Config) readWaivers(base, head *counters.Set) ([]gate.Waiver, error) {
 		return nil, err
 	}
 	known := func(name string) bool {
-		return base.Find(name) != nil || head.Find(name) != nil || bench.IsLatencyMetric(name) ||
-			strings.HasPrefix(name, "*.")
+		isCounter := base.Find(name) != nil || head.Find(name) != nil
+		return isCounter || bench.IsLatencyMetric(name) || strings.HasPrefix(name, "*.")
 	}
 	return gate.ReadWaivers(c.Waivers, raw, known, time.Now())
 }

@@ -37,9 +37,9 @@ func (j *Job) AddLogin(t loadgen.TLSConfig, s loadgen.SASLConfig, properties str
 	}
 	text, _ := textfile.Read(properties) // Render reports an unreadable file
 	for _, m := range placeholder.FindAllStringSubmatch(text, -1) {
-		if info, err := os.Stat(m[1]); m[1] == "" {
+		if m[1] == "" {
 			optional = append(optional, m[2])
-		} else if err == nil && info.IsDir() {
+		} else if info, err := os.Stat(m[1]); err == nil && info.IsDir() {
 			j.SecretFiles = append(j.SecretFiles, filepath.Join(m[1], m[2]))
 		} else if err == nil {
 			j.SecretFiles = append(j.SecretFiles, m[1])

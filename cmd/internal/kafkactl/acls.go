@@ -24,16 +24,21 @@ type ACLs struct {
 func (s *ACLs) Check(action string) error {
 	names, role := slices.Concat(s.Topics, s.Groups, s.TransactionalIDs), s.Producer || s.Consumer
 	notIP := func(host string) bool { _, err := netip.ParseAddr(host); return err != nil && host != "*" }
+	conflictsWithRole := len(s.Operations) > 0 || s.Deny || s.Cluster
+	groupMismatch := s.Consumer != (len(s.Groups) > 0)
+	strayTransactionalID := !s.Producer && len(s.TransactionalIDs) > 0
+	hasResource := len(names) > 0 || s.Cluster
+	explicitRule := hasResource && len(s.Operations) > 0
 	switch {
 	case slices.Contains(slices.Concat(names, s.Principals, s.Hosts), ""): // as from an unset shell variable
 		return usage("a principal, a host or the name of a resource is empty")
 	case action != "list" && len(s.Principals) == 0:
 		return usage("%s needs --principal", action)
-	case role && (len(s.Topics) == 0 || len(s.Operations) > 0 || s.Deny || s.Cluster):
+	case role && (len(s.Topics) == 0 || conflictsWithRole):
 		return usage("--producer and --consumer need --topic, and exclude --operation, --deny and --cluster")
-	case role && (s.Consumer != (len(s.Groups) > 0) || !s.Producer && len(s.TransactionalIDs) > 0):
+	case role && (groupMismatch || strayTransactionalID):
 		return usage("--consumer and --group need each other, and --transactional-id needs --producer")
-	case action == "add" && !role && (len(s.Operations) == 0 || len(names) == 0 && !s.Cluster):
+	case action == "add" && !role && !explicitRule:
 		return usage("add needs a resource such as --topic, and --operation, --producer or --consumer")
 	case action == "add" && slices.ContainsFunc(s.Hosts, notIP): // A broker would store an ACL that never applies.
 		return usage("--host %q: want an IP address or *", s.Hosts)

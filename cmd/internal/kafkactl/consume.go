@@ -53,7 +53,9 @@ func (c *Client) Consume(ctx context.Context, topic string, o Consume) error {
 	defer consumer.Close()
 	out, printed := bufio.NewWriter(c.Out), int64(0)
 	wanted := func() bool {
-		return err == nil && (o.Count == 0 || printed < o.Count) && (!o.UntilEnd || len(ends) > 0)
+		belowCount := o.Count == 0 || printed < o.Count
+		atEnd := o.UntilEnd && len(ends) == 0
+		return err == nil && belowCount && !atEnd
 	}
 	for wanted() {
 		poll, cancel := context.WithTimeout(ctx, c.Timeout)
@@ -61,7 +63,8 @@ func (c *Client) Consume(ctx context.Context, topic string, o Consume) error {
 		cancel()
 		for r := range fetches.RecordsAll() {
 			end := ends[r.Partition]
-			if wanted() && !r.Attrs.IsControl() && (!o.UntilEnd || r.Offset < end) {
+			pastEnd := o.UntilEnd && r.Offset >= end
+			if wanted() && !r.Attrs.IsControl() && !pastEnd {
 				err = c.printRecord(out, format, r)
 				printed++
 			}

@@ -203,7 +203,9 @@ func (c *Config) prepareNode(clusterDir string, m Manifest, id int, common nodec
 	n.file.NodeID = int32(id)
 	n.file.ClusterID = m.ClusterID
 	n.file.Data = data
-	n.file.Kafka, n.file.Raft, n.file.Admin = c.addr(id, 0), c.addr(id, RaftPortOffset), c.addr(id, AdminPortOffset)
+	n.file.Kafka = c.addr(id, 0)
+	n.file.Raft = c.addr(id, RaftPortOffset)
+	n.file.Admin = c.addr(id, AdminPortOffset)
 	if m.Secure {
 		secretsOf(clusterDir).apply(&n.file)
 	}

@@ -78,9 +78,11 @@ func Run(ctx context.Context, c Config, out, errs io.Writer) error {
 	client := &http.Client{Timeout: probeTimeout,
 		Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
 	defer client.CloseIdleConnections()
-	if err := procs.awaitReady(ctx, client, clusterID, errs); ctx.Err() != nil {
+	err = procs.awaitReady(ctx, client, clusterID, errs)
+	if ctx.Err() != nil {
 		return procs.stop() // cancelled during startup
-	} else if err != nil {
+	}
+	if err != nil {
 		return err
 	}
 	if err := c.printAddresses(out, procs.list); err != nil {
@@ -123,8 +125,7 @@ func (c *Config) printAddresses(out io.Writer, list []*child) error {
 		nodes = append(nodes, Node{f.NodeID, k.cmd.Process.Pid, kafka, f.Raft, f.Admin, k.node.config})
 	}
 	bootstrap := strings.Join(c.bootstrap(), ",")
-	login := ""
-	text := ""
+	var login, text string
 	if c.Secure {
 		login, _ = filepath.Abs(filepath.Join(c.Dir, ClientProperties)) // has succeeded for c.Dir
 		text = "log in with: --command-config " + login + "\n"

@@ -269,7 +269,8 @@ func ParsePeers(s string) (peers []Peer, err error) {
 	for p := range strings.SplitSeq(s, ",") {
 		id, addr, ok := strings.Cut(p, "@")
 		n, err := strconv.ParseInt(id, 10, 32)
-		if !ok || err != nil || n < 1 || !strings.Contains(addr, ":") {
+		hasID := ok && err == nil && n >= 1
+		if !hasID || !strings.Contains(addr, ":") {
 			return nil, exitcode.Errorf(exitcode.Usage, "--peers %q: want 1@host:port,2@host:port,…", p)
 		}
 		peers = append(peers, Peer{Node: int32(n), Raft: addr})

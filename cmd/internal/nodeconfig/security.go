@@ -67,6 +67,7 @@ func (l *Listener) usesSASL() bool { return strings.HasPrefix(l.Protocol, "SASL"
 
 // check refuses a setting that the protocol would ignore, because the operator probably relies on that setting.
 func (l *Listener) check() error {
+	knownClientAuth := l.ClientAuth == "required" || l.ClientAuth == "requested"
 	switch {
 	case !slices.Contains(protocols, l.Protocol):
 		return fmt.Errorf("protocol %q: want %s", l.Protocol, strings.Join(protocols, ", "))
@@ -76,7 +77,7 @@ func (l *Listener) check() error {
 		return fmt.Errorf("protocol %s does not use cert, key or client_ca", l.Protocol)
 	case !l.usesSASL() && len(l.Mechanisms) > 0:
 		return fmt.Errorf("protocol %s does not use mechanisms", l.Protocol)
-	case l.ClientAuth != "" && (l.ClientCA == "" || l.ClientAuth != "required" && l.ClientAuth != "requested"):
+	case l.ClientAuth != "" && (l.ClientCA == "" || !knownClientAuth):
 		return errors.New("client_auth needs client_ca, and must be required or requested")
 	case len(l.PrincipalRules) > 0 && (l.ClientCA == "" || l.usesSASL()):
 		return errors.New("principal_rules needs the protocol SSL and client_ca")
@@ -87,7 +88,8 @@ func (l *Listener) check() error {
 
 // checkSecurity rejects invalid values and reports their line numbers.
 func (f *File) checkSecurity(doc *textfile.Document) error {
-	if t := f.PeerTLS; slices.Contains(doc.Keys(), "peer_tls") && (t.CA == "" || t.Cert == "" || t.Key == "") {
+	peerTLSComplete := f.PeerTLS.CA != "" && f.PeerTLS.Cert != "" && f.PeerTLS.Key != ""
+	if slices.Contains(doc.Keys(), "peer_tls") && !peerTLSComplete {
 		return doc.Errorf("peer_tls", "peer_tls needs ca, cert and key; omit peer_tls to connect without TLS")
 	}
 	if t := f.AdminTLS; slices.Contains(doc.Keys(), "admin_tls") && (t.Cert == "" || t.Key == "") {
