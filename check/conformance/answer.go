@@ -68,14 +68,16 @@ func (s *session) reduceStruct(v reflect.Value) tree {
 	for i := range v.NumField() {
 		name, field := v.Type().Field(i).Name, v.Field(i)
 		container := field.Kind() == reflect.Slice || field.Kind() == reflect.Struct
-		if ignored[name] || hidden && !container && !keptOnError[name] {
+		hiddenByError := hidden && !container && !keptOnError[name]
+		if ignored[name] || hiddenByError {
 			continue
 		}
 		value := s.reduce(v.Type().Name(), name, field)
 		if value != nil && render(value) != render(s.reduce(v.Type().Name(), name, zero.Field(i))) {
 			t[name] = value
 		}
-		if name == "ProducerID" && v.Type().Name() != "InitProducerIDResponse" && code == 0 && field.Int() >= 0 {
+		refersToProducer := name == "ProducerID" && v.Type().Name() != "InitProducerIDResponse"
+		if refersToProducer && code == 0 && field.Int() >= 0 {
 			t[name] = cmp.Or(s.producers[field.Int()], "unknown")
 		}
 	}
@@ -87,8 +89,10 @@ func (s *session) reduceStruct(v reflect.Value) tree {
 func (s *session) reduce(owner, name string, v reflect.Value) any {
 	// The epochs in these responses are compared exactly. The group coordinator either returns an epoch that a client
 	// stored, or increments the epoch as Kafka does.
-	exact := strings.HasPrefix(owner, "OffsetFetch") || strings.HasPrefix(owner, "ConsumerGroup") ||
-		name == "LeaderID" && strings.HasSuffix(owner, "CurrentLeader") // The scripts choose these leaders.
+	ofGroup := strings.HasPrefix(owner, "OffsetFetch") || strings.HasPrefix(owner, "ConsumerGroup")
+	// The scripts choose these leaders, so their ids are compared exactly too.
+	scriptedLeader := name == "LeaderID" && strings.HasSuffix(owner, "CurrentLeader")
+	exact := ofGroup || scriptedLeader
 	switch {
 	case v.Kind() == reflect.Pointer && v.IsNil(), v.Kind() == reflect.Slice && v.Len() == 0:
 		return nil
@@ -120,7 +124,7 @@ func (s *session) reduce(owner, name string, v reflect.Value) any {
 		return v.Int() != 0
 	case (chosen[name] || name == "LeaderID") && !exact:
 		return v.Int() >= 0
-	case name == "Timestamp" || name == "LogAppendTime" || name == "StartTimestamp" || name == "LastTimestamp":
+	case slices.Contains([]string{"Timestamp", "LogAppendTime", "StartTimestamp", "LastTimestamp"}, name):
 		return s.reduceTime(v.Int())
 	}
 	return v.Int()
@@ -228,9 +232,13 @@ func (s *session) concerns(owner, key string, element tree) bool {
 	if owner == "CreateTopicsResponseTopic" {
 		return element["Source"] == int64(kmsg.ConfigSourceDynamicTopicConfig)
 	}
-	return !foreignName.MatchString(key) && key != "_" || strings.Contains(s.sent, key) ||
-		strings.HasPrefix(owner, "DescribeTransactions") ||
-		key == "_" && owner != "ListGroupsResponse"
+	if strings.Contains(s.sent, key) || strings.HasPrefix(owner, "DescribeTransactions") {
+		return true
+	}
+	if key == "_" {
+		return owner != "ListGroupsResponse"
+	}
+	return !foreignName.MatchString(key)
 }
 
 func (s *session) reduceBytes(name string, b []byte) any {

@@ -37,7 +37,7 @@ func readDifferences() (list []difference, err error) {
 		return nil, err
 	}
 	for _, d := range list {
-		if d.What == "" || d.Kafka == "" || d.Dyno == "" || d.Reason == "" {
+		if slices.Contains([]string{d.What, d.Kafka, d.Dyno, d.Reason}, "") {
 			return nil, fmt.Errorf("difference %q must set all of the keys 'what', 'kafka', 'dyno' and 'reason'",
 				d.What)
 		}
@@ -60,8 +60,8 @@ func readDifferences() (list []difference, err error) {
 func explain(list []difference, earlier string, st *step, mismatch string) *pattern {
 	for _, d := range list {
 		for _, p := range d.Seen {
-			if p.field.MatchString(mismatch) && p.step.MatchString(st.text) && p.after.MatchString(earlier) &&
-				(!p.Twice || st.namesTwice()) {
+			textsMatch := p.field.MatchString(mismatch) && p.step.MatchString(st.text) && p.after.MatchString(earlier)
+			if textsMatch && (!p.Twice || st.namesTwice()) {
 				return p
 			}
 		}

@@ -37,10 +37,15 @@ type job struct {
 // wait returns how long a step waits for its answer. If Kafka has answered a brief step, the wait for dyno is long, so
 // that a busy machine causes no mismatch.
 func (j job) wait(st *step) time.Duration {
-	if i := slices.Index(j.steps, st); st.brief && (i < 0 || j.expected == nil || j.expected[i] == answerWaits) {
-		return briefWait
+	if !st.brief {
+		return timeout
 	}
-	return timeout
+	i := slices.Index(j.steps, st)
+	kafkaAnswered := i >= 0 && j.expected != nil && j.expected[i] != answerWaits
+	if kafkaAnswered {
+		return timeout
+	}
+	return briefWait
 }
 
 func (j job) String() string {
@@ -97,7 +102,8 @@ func (w *worker) run(ctx context.Context, j job) (answers []string, err error) {
 		if err == nil && st.api == "JoinGroup" {
 			err = s.groupBarrier(s.coordinator)
 		}
-		if err == nil && s.transactor != 0 && (st.api == "EndTxn" || st.api == "InitProducerID") {
+		mayWriteMarkers := st.api == "EndTxn" || st.api == "InitProducerID"
+		if err == nil && s.transactor != 0 && mayWriteMarkers {
 			err = s.awaitMarkers(ctx, s.transactor, s.prefix+"x")
 		}
 		if err != nil {
@@ -159,8 +165,9 @@ func (s *session) take(ctx context.Context, st *step) (answer string, err error)
 		}
 		return nil
 	})
-	if err == nil && metadataAPIs[st.api] && !strings.Contains(st.body, "ValidateOnly: true") &&
-		(st.api != "Metadata" || strings.Contains(answer, "ErrorCode")) {
+	mayChangeMetadata := metadataAPIs[st.api] && !strings.Contains(st.body, "ValidateOnly: true")
+	onlyRead := st.api == "Metadata" && !strings.Contains(answer, "ErrorCode")
+	if err == nil && mayChangeMetadata && !onlyRead {
 		err = s.barrier(ctx)
 	}
 	if st.or != "" {
@@ -235,8 +242,9 @@ func (s *session) connect(ctx context.Context, st *step) (c *conn, err error) {
 		}
 		node = s.coordinator
 	}
-	if transactionAPIs[st.api] || st.api == "InitProducerID" && strings.Contains(st.body, "TransactionalID") ||
-		st.api == "FindCoordinator" && strings.Contains(st.body, "CoordinatorType: 1") {
+	initsTransactions := st.api == "InitProducerID" && strings.Contains(st.body, "TransactionalID")
+	findsTransactor := st.api == "FindCoordinator" && strings.Contains(st.body, "CoordinatorType: 1")
+	if transactionAPIs[st.api] || initsTransactions || findsTransactor {
 		if s.transactor == 0 {
 			if s.transactor, err = s.transactionCoordinator(ctx); err != nil {
 				return nil, err
