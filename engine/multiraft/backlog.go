@@ -54,8 +54,11 @@ func (l *groupLog) age(i ids.LogIndex) time.Duration {
 // the follower for its majority, and has no backlog.
 func (g *Group) isBacklog(i ids.LogIndex, age time.Duration) bool {
 	commit := g.rep.Commit()
-	return i <= commit && g.m.paces() && g.log.age(i) >= age &&
-		(commit >= g.log.last || g.log.age(commit+1) < backlogBegins)
+	if i > commit || !g.m.paces() || g.log.age(i) < age {
+		return false
+	}
+	stalled := commit < g.log.last && g.log.age(commit+1) >= backlogBegins
+	return !stalled
 }
 
 // classify updates and returns l.lagging, given the next entry to send.
@@ -75,8 +78,8 @@ func (g *Group) HasBacklog(follower ids.ReplicaID) (has bool) {
 		// A link follows only appends, so it does not notice that a snapshot has ended the backlog.
 		behind := func(p replica.Progress) bool { return p.ID == follower && p.Match < g.rep.Commit() }
 		if l := g.linkTo(uint64(follower)); l != nil && slices.ContainsFunc(g.rep.Progress(nil), behind) {
-			has = l.lagging && (l.held != nil || l.next <= g.rep.Commit()) ||
-				slices.ContainsFunc(l.marks, func(m mark) bool { return m.backlog > 0 })
+			unsent := l.lagging && (l.held != nil || l.next <= g.rep.Commit())
+			has = unsent || slices.ContainsFunc(l.marks, func(m mark) bool { return m.backlog > 0 })
 		}
 		return nil
 	})
@@ -93,6 +96,11 @@ type backlogWindow struct {
 // hasRoom reports whether the window has room. The second argument is the size of appends that are about to be sent.
 func (b *backlogWindow) hasRoom(window, promised int64) bool {
 	return b.sent+promised-b.acked <= window || b.silent >= silentTicks && promised == 0
+}
+
+// mustWait reports whether a new append must wait, either behind the waiting links or for room in the window.
+func (b *backlogWindow) mustWait(window, promised int64) bool {
+	return len(b.waiting) > 0 || !b.hasRoom(window, promised)
 }
 
 // charge returns the value of b.sent after an append.
@@ -146,11 +154,13 @@ func (w *worker) queueBacklog(g *Group, m *raftpb.Message) bool {
 	if !m.Reject && len(m.Entries) > 0 && g.spec.Group != ids.MetadataGroup {
 		w.noteCurrent()
 	}
+	if q.count == 0 && !w.beginsBacklog(g, m) {
+		return false
+	}
+	repeatsNewest := m.Term == q.term && m.Index >= q.after && last == q.last
 	switch {
-	case q.count == 0 && (!m.Reject || !w.mustPay() || m.Index > max(uint64(g.log.last), q.last)):
-		return false // Raft rejects an append that leaves a gap
 	case len(m.Entries) == 0:
-	case q.count > 0 && m.Term == q.term && m.Index >= q.after && last == q.last: // the leader repeats a probe
+	case q.count > 0 && repeatsNewest: // the leader repeats a probe
 		m.Index = last
 		m.LogTerm = m.Entries[len(m.Entries)-1].Term
 		m.Entries = nil
@@ -164,15 +174,28 @@ func (w *worker) queueBacklog(g *Group, m *raftpb.Message) bool {
 	if m.Reject {
 		q.marked++
 	}
-	w.backlog.messages, w.backlog.bytes = append(w.backlog.messages, message{g, *m}), w.backlog.bytes+transport.Size(m)
+	w.backlog.messages = append(w.backlog.messages, message{g, *m})
+	w.backlog.bytes += transport.Size(m)
 	return true
+}
+
+// beginsBacklog reports whether m must wait although its group has no message in the queue.
+func (w *worker) beginsBacklog(g *Group, m *raftpb.Message) bool {
+	if !m.Reject || !w.mustPay() {
+		return false
+	}
+	leavesGap := m.Index > max(uint64(g.log.last), g.queued.last) // Raft rejects such an append
+	return !leavesGap
 }
 
 // spend returns how many entries of a message the credit covers, and deducts their size. Only the committed entries of
 // a marked append cost anything, and only if the log lacks them.
 func (b *backlogQueue) spend(g *Group, m *raftpb.Message) int {
 	for i := range m.Entries {
-		if e := &m.Entries[i]; m.Reject && e.Index <= m.Commit && e.Index > uint64(g.log.last) && g.rep.Err() == nil {
+		e := &m.Entries[i]
+		isBacklog := m.Reject && e.Index <= m.Commit
+		isMissing := e.Index > uint64(g.log.last)
+		if isBacklog && isMissing && g.rep.Err() == nil {
 			if int64(len(e.Data)) > b.credit {
 				return i
 			}

@@ -15,14 +15,18 @@ import (
 // or one that begins below that index, probes the follower. Groups without flow control have no links, and never wait.
 func (l *link) canWait(m *raftpb.Message) bool {
 	empty := len(m.Entries) == 0 && len(m.Context) == 0
-	return empty && m.Commit > l.commit && m.Commit <= m.Index && l.group.ticking
+	isNotice := empty && m.Commit > l.commit && m.Commit <= m.Index
+	return isNotice && l.group.ticking
 }
 
 // holdsNotices reports whether the peer's batch of appends can wait. It cannot while the worker writes: the peer
 // is then likely to be busy too, and a notice makes the peer pass on its gathered proposals sooner; see gatherBytes.
 func (w *worker) holdsNotices(node ids.NodeID, p *peer) bool {
+	if p.urgent || len(w.inflight) > 0 {
+		return false
+	}
 	awaits := w.m.cfg.AwaitsCommits
-	return !p.urgent && len(w.inflight) == 0 && awaits != nil && !awaits(node)
+	return awaits != nil && !awaits(node)
 }
 
 // sendNotices sends the notices that have waited.

@@ -173,8 +173,9 @@ func (c *Config) validate() error {
 		return fmt.Errorf("tick interval %v is below the minimum of 1ms", c.Tick)
 	case c.Poll < 0:
 		return fmt.Errorf("poll interval %v is negative", c.Poll)
-	case c.TailBytes < 0 || c.MailboxBytesMax < 1 || c.DrainBytesMax < 0 || c.EntryBytesMax < 1 ||
-		c.CatchUpBytesPerSecond < 0:
+	}
+	negative := c.TailBytes < 0 || c.DrainBytesMax < 0 || c.CatchUpBytesPerSecond < 0
+	if negative || c.MailboxBytesMax < 1 || c.EntryBytesMax < 1 {
 		return fmt.Errorf("invalid limits: TailBytes (%d), DrainBytesMax (%d) and CatchUpBytesPerSecond (%d) "+
 			"must not be negative; MailboxBytesMax (%d) and EntryBytesMax (%d) must be positive",
 			c.TailBytes, c.DrainBytesMax, c.CatchUpBytesPerSecond, c.MailboxBytesMax, c.EntryBytesMax)

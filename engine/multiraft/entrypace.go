@@ -29,7 +29,7 @@ func (w *worker) mustRest() bool {
 	records := w.counts.records.Load()
 	added := float64(records - p.counted)
 	p.counted = records
-	if math.IsInf(rate, 1) || w.closing || w.out.ProposeMax == 0 || w.pollTicker != nil {
+	if math.IsInf(rate, 1) || w.closing || !w.canDeferEntries() {
 		p.ahead, p.at = 0, time.Time{}
 		return false
 	}

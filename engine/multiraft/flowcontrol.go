@@ -122,8 +122,7 @@ func (w *worker) sendAppend(g *Group, p *peer, m *raftpb.Message) {
 	continues := l.held != nil && l.held.Term == m.Term && uint64(l.last) == m.Index
 	l.last = ids.LogIndex(m.Index) + ids.LogIndex(len(m.Entries))
 	l.next = l.last + 1
-	waitsForBacklog := !continues && l.classify(ids.LogIndex(m.Index)+1) &&
-		(len(p.backlog.waiting) > 0 || !p.backlog.hasRoom(w.diskWindow(), 0))
+	waitsForBacklog := !continues && l.classify(ids.LogIndex(m.Index)+1) && p.backlog.mustWait(w.diskWindow(), 0)
 	switch {
 	case continues:
 		m.Index = l.held.Index
@@ -229,19 +228,30 @@ func (w *worker) tickPeers() {
 func (w *worker) sendHeld() {
 	for _, node := range w.order {
 		p := w.peers[node]
-		for w.resumeFirst(p, &p.waiting) ||
-			len(p.backlog.waiting) > 0 && p.backlog.hasRoom(w.diskWindow(), 0) && w.resumeFirst(p, &p.backlog.waiting) {
+		for w.resumeFirst(p, &p.waiting) || w.resumeFirstLagging(p) {
 		}
 	}
 }
 
+// resumeFirstLagging is resumeFirst for the links that lag, which also need room in the window for backlogs.
+func (w *worker) resumeFirstLagging(p *peer) bool {
+	b := &p.backlog
+	return len(b.waiting) > 0 && b.hasRoom(w.diskWindow(), 0) && w.resumeFirst(p, &b.waiting)
+}
+
 // resumeFirst resumes the first link of a queue, and reports whether the send window allowed that.
 func (w *worker) resumeFirst(p *peer, queue *[]*link) bool {
-	if len(*queue) == 0 || !p.probe && (!w.hasRoom(p) || (*queue)[0].wouldResend()) {
+	if len(*queue) == 0 {
 		return false
 	}
 	l := (*queue)[0]
-	(*queue)[0], *queue, l.queued = nil, (*queue)[1:], false
+	maySend := p.probe || w.hasRoom(p) && !l.wouldResend()
+	if !maySend {
+		return false
+	}
+	(*queue)[0] = nil
+	*queue = (*queue)[1:]
+	l.queued = false
 	w.resumeLink(l)
 	return true
 }
@@ -269,8 +279,7 @@ func (l *link) inFlight() bool {
 func (w *worker) resumeLink(l *link) {
 	g, held := l.group, l.held
 	l.held = nil
-	if role := g.rep.Role(); held == nil || g.rep.Err() != nil || role.State != replica.Leader ||
-		uint64(role.Term) != held.Term || uint64(g.Replica()) != held.From {
+	if held == nil || g.rep.Err() != nil || !g.stillLeads(held) {
 		return
 	}
 	w.touch(g)
@@ -299,9 +308,16 @@ func (w *worker) resumeLink(l *link) {
 	l.send(&m)
 	l.peer.probe = false
 	if end := &m.Entries[len(m.Entries)-1]; end.Index < uint64(l.last) {
-		held.Index, held.LogTerm, l.held = end.Index, end.Term, held
+		held.Index, held.LogTerm = end.Index, end.Term
+		l.held = held
 		l.wait()
 	}
+}
+
+// stillLeads reports whether the group's replica is still the leader that created the append m.
+func (g *Group) stillLeads(m *raftpb.Message) bool {
+	role := g.rep.Role()
+	return role.State == replica.Leader && uint64(role.Term) == m.Term && uint64(g.Replica()) == m.From
 }
 
 // Prefetched implements replica.Prefetcher. Raft does not say for which follower it asks, but the index tells. If it
@@ -332,11 +348,15 @@ func (l *link) hasRoomForDisk() bool {
 		window += window / 2
 	}
 	// The links that wait with entries from memory have the smaller backlogs, and come first.
-	if l.classify(l.next) && (len(p.backlog.waiting) > 0 || !p.backlog.hasRoom(window, p.promised)) {
+	if l.classify(l.next) && p.backlog.mustWait(window, p.promised) {
 		return false
 	}
-	return l.held == nil && !l.rewound &&
-		(p.sent.disk+p.promised-p.acked.disk <= window || p.probe && p.silent >= silentTicks)
+	if l.held != nil || l.rewound {
+		return false
+	}
+	fits := p.sent.disk+p.promised-p.acked.disk <= window
+	mayProbe := p.probe && p.silent >= silentTicks
+	return fits || mayProbe
 }
 
 // uncommitted sums up the groups of a worker that have proposed bytes and not yet applied them.

@@ -73,8 +73,7 @@ func (g *Group) admit(p *replica.Proposal) error {
 	switch {
 	case g.m.stopping.Load():
 		return replica.ErrStopped
-	case len(p.Data) > g.m.cfg.EntryBytesMax &&
-		(!p.Reserve || g.m.cfg.AdmitOversize == nil || !g.m.cfg.AdmitOversize(len(p.Data))):
+	case len(p.Data) > g.m.cfg.EntryBytesMax && !g.admitsOversize(p):
 		return fmt.Errorf("%w: the proposal has %d bytes, but the limit is %d bytes", ErrTooLarge, len(p.Data),
 			g.m.cfg.EntryBytesMax)
 	case !p.Reserve && g.m.full.Load() && g.m.cfg.Log.Full(): // recheck the log if a worker found it full
@@ -84,6 +83,12 @@ func (g *Group) admit(p *replica.Proposal) error {
 		}
 	}
 	return nil
+}
+
+// admitsOversize reports whether a proposal may exceed Config.EntryBytesMax.
+func (g *Group) admitsOversize(p *replica.Proposal) bool {
+	admit := g.m.cfg.AdmitOversize
+	return p.Reserve && admit != nil && admit(len(p.Data))
 }
 
 // ProposeAll queues a list of proposals so that the worker receives them together. They go to Raft in one message,

@@ -26,8 +26,15 @@ func queuedBytes(records []wal.Record) (n int64) {
 // so no worker starves, and the completion of an append always ends the wait.
 func (w *worker) logIsBehind() bool {
 	most := w.m.cfg.QueueBytesMax
-	return most > 0 && w.out.ProposeMax > 0 && w.pollTicker == nil && len(w.inflight) > 0 && w.m.queued.Load() >= most
+	if most <= 0 || !w.canDeferEntries() {
+		return false
+	}
+	return len(w.inflight) > 0 && w.m.queued.Load() >= most
 }
+
+// canDeferEntries reports whether the worker can leave entries for a later drain. It cannot if it polls, or if the
+// size of a drain has no limit.
+func (w *worker) canDeferEntries() bool { return w.out.ProposeMax > 0 && w.pollTicker == nil }
 
 func isControl(m *message) bool { return transport.LaneOf(&m.m) == transport.Control }
 

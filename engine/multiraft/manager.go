@@ -139,7 +139,9 @@ func (m *Manager) register(g *Group) (*Group, error) {
 // open creates the group's replica and hands the group over to its worker goroutine.
 func (g *Group) open(sm replica.StateMachine) error {
 	cfg := g.m.cfg.Replica
-	cfg.Group, cfg.ID, cfg.ReadSeed = g.spec.Group, g.spec.Replica, g.m.started^g.m.reopens.Load()<<48
+	cfg.Group = g.spec.Group
+	cfg.ID = g.spec.Replica
+	cfg.ReadSeed = g.m.started ^ g.m.reopens.Load()<<48
 	cfg.Voters = nil
 	cfg.Learners = nil
 	cfg.Take = nil

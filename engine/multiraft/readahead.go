@@ -210,8 +210,12 @@ func (w *worker) keepWindows(g *Group, lo ids.LogIndex) {
 // shouldRead reports whether more entries should be read into a read-ahead buffer.
 func (w *worker) shouldRead(win *window) bool {
 	g := win.group
-	if win.dropped || win.err != nil || win.sends == sendsMax || win.gen != g.log.gen || g.rep.Err() != nil ||
-		win.end() >= min(win.limit, g.log.front()) {
+	obsolete := win.dropped || win.gen != g.log.gen
+	failed := win.err != nil || g.rep.Err() != nil
+	if obsolete || failed || win.sends == sendsMax {
+		return false
+	}
+	if win.end() >= min(win.limit, g.log.front()) { // the rest is not wanted, or is in memory
 		return false
 	}
 	return win.waiting || win.bytes < win.depth*win.chunk && w.ahead.bytes < w.m.cfg.ReadAheadBytesMax
@@ -242,7 +246,9 @@ func (w *worker) startRead(queue *[]*window, reading **window, limited bool) {
 		if wanted && limited && !w.reserveRead(win.chunk) {
 			return
 		}
-		(*queue)[0], *queue, win.queued = nil, (*queue)[1:], wanted
+		(*queue)[0] = nil
+		*queue = (*queue)[1:]
+		win.queued = wanted
 		if wanted {
 			*reading = win
 			w.read(win, limited)
