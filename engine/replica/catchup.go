@@ -53,7 +53,10 @@ func (s *storage) catchUpPaused(lo ids.LogIndex) bool {
 
 // isCatchUp reports whether the entries starting at lo are being read for a peer that is catching up.
 func (s *storage) isCatchUp(lo ids.LogIndex) bool {
-	return s.limiter != nil && !s.applying && s.leads() && !s.log.InMemory(lo)
+	if s.limiter == nil || s.applying {
+		return false
+	}
+	return s.leads() && !s.log.InMemory(lo)
 }
 
 // countCatchUp counts the entries' size towards the rate limit, if they were read for a peer that is catching up.

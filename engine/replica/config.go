@@ -122,7 +122,7 @@ func (c *Config) validate() error {
 		return fmt.Errorf(
 			"group %d: invalid VotePromise %v: it must not be negative, and a positive value requires a Clock", c.Group,
 			c.VotePromise)
-	case c.UncommittedBytesMax < 1 || c.ApplyBytesMax < 1 || c.QueueBytesMax < 1 || c.ReadsMax < 1:
+	case min(c.UncommittedBytesMax, c.ApplyBytesMax, c.QueueBytesMax) < 1 || c.ReadsMax < 1:
 		return fmt.Errorf("group %d: UncommittedBytesMax, ApplyBytesMax, QueueBytesMax and ReadsMax must be positive",
 			c.Group)
 	}

@@ -102,9 +102,13 @@ func (r *Replica) compareWithLeader(m *raftpb.Message) error {
 		theirs = LogEnd{termOf(&overlap[len(overlap)-1]), idxOf(&overlap[len(overlap)-1])}
 	}
 	own, err := r.store.log.Term(theirs.Index)
-	if theirs.Index > commit && theirs.Term < commitTerm ||
-		theirs.Index <= commit && (theirs.Term > commitTerm || err == nil && own != theirs.Term) ||
-		r.dataDiffers(overlap) {
+	var termsConflict bool // the terms of one log never decrease
+	if theirs.Index > commit {
+		termsConflict = theirs.Term < commitTerm
+	} else {
+		termsConflict = theirs.Term > commitTerm || err == nil && own != theirs.Term
+	}
+	if termsConflict || r.dataDiffers(overlap) {
 		return fmt.Errorf("%w: %w: group %d: this replica has committed entry %d of term %d, which the log of the "+
 			"leader of term %d contradicts", ErrDamaged, ErrConflict, r.cfg.Group, commit, commitTerm, m.Term)
 	}
@@ -122,7 +126,8 @@ func (r *Replica) dataDiffers(entries []raftpb.Entry) bool {
 	}
 	e := &entries[len(entries)-1]
 	own, err := r.store.log.Entries(idxOf(e), idxOf(e)+1, 1)
-	if err != nil || len(own) != 1 || own[0].Term != e.Term || bytes.Equal(own[0].Data, e.Data) {
+	hasEntry := err == nil && len(own) == 1 && own[0].Term == e.Term
+	if !hasEntry || bytes.Equal(own[0].Data, e.Data) {
 		return false
 	}
 	shortener, ok := r.sm.(Shortener)
@@ -138,8 +143,11 @@ type Shortener interface {
 // requestOverlap changes an outgoing rejection so that the leader sends the last committed entry again, for
 // dataDiffers. That costs a round trip, so only a replica that has missed an election while it was closed asks.
 func (r *Replica) requestOverlap(m *raftpb.Message) {
-	if m.Reject && m.Type == raftpb.MsgAppResp && r.agreedTerm == 0 && m.LogTerm < m.Term &&
-		ids.LogIndex(r.newest.Commit) >= r.store.log.First() {
+	if !m.Reject || m.Type != raftpb.MsgAppResp {
+		return
+	}
+	missedElection := r.agreedTerm == 0 && m.LogTerm < m.Term
+	if missedElection && ids.LogIndex(r.newest.Commit) >= r.store.log.First() {
 		m.RejectHint = min(m.RejectHint, r.newest.Commit-1)
 	}
 }

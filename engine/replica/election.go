@@ -40,7 +40,8 @@ const (
 // PeerDown reports that the given peer's process appears to have died. If that peer is the leader, this replica
 // campaigns after the given number of ticks, which must be at least 1.
 func (r *Replica) PeerDown(peer ids.ReplicaID, ticks int) {
-	if r.err != nil || r.singleVoter.on || r.incoming != nil || r.role.State == Leader || r.role.Leader != peer {
+	followsPeer := r.role.State != Leader && r.role.Leader == peer
+	if r.ignoresPeers() || !followsPeer {
 		return
 	}
 	r.Wake()
@@ -63,7 +64,8 @@ func (r *Replica) tickElectionRetry() {
 	}
 	r.electionRetry.in--
 	if r.electionRetry.in == 0 {
-		r.electionRetry.in, r.electionRetry.left = electionRetryTicks, r.electionRetry.left-1
+		r.electionRetry.in = electionRetryTicks
+		r.electionRetry.left--
 		r.Campaign()
 	}
 }

@@ -84,8 +84,10 @@ func (r *Replica) tickQuiet() {
 // member has work left.
 func (r *Replica) mayQuiet() bool {
 	last := r.store.log.Last()
-	if !r.leading() || r.transferring || r.commit != last || r.applied != last || r.visibleIndex < last ||
-		r.Pending() > 0 || len(r.conf.VotersOutgoing) > 0 {
+	if !r.leading() || r.transferring || len(r.conf.VotersOutgoing) > 0 {
+		return false
+	}
+	if !r.isSettledAt(last) || r.visibleIndex < last {
 		return false
 	}
 	if mutant.QuietLag.On() {
@@ -101,6 +103,12 @@ func (r *Replica) mayQuiet() bool {
 		}
 	})
 	return same
+}
+
+// isSettledAt reports whether the replica has committed and applied exactly the entries up to index, and has completed
+// all proposals and reads.
+func (r *Replica) isSettledAt(index ids.LogIndex) bool {
+	return r.commit == index && r.applied == index && r.Pending() == 0
 }
 
 // sendQuiet tells the members of an idle group to stop their ticks, and stops this leader's ticks too. It is called
@@ -134,8 +142,8 @@ func (r *Replica) sendQuiet(out *Output) {
 func (r *Replica) onQuiet(m *raftpb.Message) bool {
 	r.observe()
 	commit := ids.LogIndex(m.Commit)
-	r.quiet = r.role.State == Follower && r.role.Term == ids.Term(m.Term) && r.role.Leader == ids.ReplicaID(m.From) &&
-		r.store.log.Last() == commit && r.commit == commit && r.applied == commit && r.Pending() == 0
+	fromLeader := r.role.State == Follower && r.role.Term == ids.Term(m.Term) && r.role.Leader == ids.ReplicaID(m.From)
+	r.quiet = fromLeader && r.store.log.Last() == commit && r.isSettledAt(commit)
 	return r.quiet
 }
 

@@ -142,8 +142,11 @@ func (r *Replica) noteTransfer(m *raftpb.Message) {
 
 // mayLease reports whether this replica is allowed to hold a leader lease, under which it serves reads locally.
 func (r *Replica) mayLease() bool {
+	if !r.leases() || !r.leading() {
+		return false
+	}
 	transferring := r.transferring && !mutant.LeaseKept.On()
-	return r.leases() && r.leading() && !transferring && r.lease.transferTerm != r.role.Term
+	return !transferring && r.lease.transferTerm != r.role.Term
 }
 
 // extendLease extends the leader lease after a majority has responded to the heartbeat of a ReadIndex attempt.

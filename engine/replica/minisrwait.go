@@ -25,7 +25,8 @@ func (r *Replica) answerCommitted(index ids.LogIndex) {
 }
 
 func (r *Replica) answerOrAwaitCopies(p *Proposal) {
-	if (p.Copies > 1 || p.Shown) && (r.awaitingCopies.len() > 0 || !r.hasEnoughCopies(p)) {
+	needsCopies := p.Copies > 1 || p.Shown
+	if needsCopies && (r.awaitingCopies.len() > 0 || !r.hasEnoughCopies(p)) {
 		r.awaitingCopies.push(p)
 		return
 	}
@@ -41,7 +42,10 @@ func (r *Replica) answerCopied() {
 }
 
 func (r *Replica) hasEnoughCopies(p *Proposal) bool {
-	return (!p.Shown || p.Index <= r.visibleIndex) && (p.Copies <= 1 || r.copiesOf(p.Index) >= r.copiesWanted(p))
+	if p.Shown && p.Index > r.visibleIndex {
+		return false
+	}
+	return p.Copies <= 1 || r.copiesOf(p.Index) >= r.copiesWanted(p)
 }
 
 // copiesWanted caps p.Copies at the current number of voters, which may have shrunk since p was proposed.

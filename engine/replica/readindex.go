@@ -85,7 +85,8 @@ func without(list []ReadWaiter, w ReadWaiter) []ReadWaiter {
 // StateMachine.Lead has been called, because until then its commit index may be behind the writes that its predecessor
 // acknowledged.
 func (r *Replica) startReads() {
-	if len(r.reads.waiting) == 0 || r.role.Leader == 0 || r.role.State == Leader && !r.leading() {
+	leaderReady := r.role.Leader != 0 && (r.role.State != Leader || r.leading())
+	if len(r.reads.waiting) == 0 || !leaderReady {
 		return
 	}
 	if r.readByLease() {

@@ -14,7 +14,8 @@ func superseded(m *raftpb.Message, later []raftpb.Message) bool {
 	}
 	for i := range later {
 		l := &later[i]
-		if l.Type == m.Type && l.To == m.To && l.Term == m.Term && !l.Reject && l.Index >= m.Index {
+		sameKind := l.Type == m.Type && l.To == m.To && l.Term == m.Term
+		if sameKind && !l.Reject && l.Index >= m.Index {
 			return true
 		}
 	}

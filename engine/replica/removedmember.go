@@ -70,7 +70,8 @@ func (r *Replica) sendRemovalNotices(out *Output) {
 func (r *Replica) onCommittedNotice(m *raftpb.Message) {
 	r.observe()
 	at := ids.LogIndex(m.Index)
-	if r.role.State == Leader || r.role.Leader != 0 || at <= r.commit || at > r.store.log.Last() {
+	knowsLeader := r.role.State == Leader || r.role.Leader != 0
+	if knowsLeader || at <= r.commit || at > r.store.log.Last() {
 		return
 	}
 	if term, err := r.store.log.Term(at); err != nil || term != ids.Term(m.LogTerm) {

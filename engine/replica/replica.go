@@ -199,7 +199,8 @@ func (r *Replica) Pending() int {
 // ticks. A leader that is its group's only member needs ticks only to retry a ReadIndex request that it sent before the
 // other members were removed.
 func (r *Replica) NeedsTick() bool {
-	idle := r.quiet || r.onlyMember() && r.role.State == Leader && len(r.reads.attempts) == 0
+	leadsAlone := r.onlyMember() && r.role.State == Leader
+	idle := r.quiet || leadsAlone && len(r.reads.attempts) == 0
 	return r.err == nil && r.incoming == nil && !idle
 }
 
@@ -220,15 +221,18 @@ func (r *Replica) Tick() (due bool) {
 	r.tickElectionRetry()
 	r.tickQuiet()
 	r.reads.tick(2 * r.cfg.HeartbeatTicks)
+	if r.err != nil || r.goingQuiet || r.onlyMember() {
+		return true
+	}
 	// Process must run during a leadership transfer, because Raft can abort the transfer without producing a Ready.
-	return r.err != nil || r.goingQuiet || r.transferring || r.onlyMember() || r.Pending() > 0 || r.node.HasReady()
+	return r.transferring || r.Pending() > 0 || r.node.HasReady()
 }
 
 // Step handles a message from a peer. Messages that Raft rejects are ignored. All messages are ignored while a snapshot
 // is being installed, and the peer resends them later. All messages are also ignored while a single-member group
 // bypasses Raft (singlevoter.go).
 func (r *Replica) Step(m *raftpb.Message) {
-	if r.err != nil || r.singleVoter.on || r.incoming != nil || raft.IsLocalMsg(m.Type) || !r.screen(m) {
+	if r.ignoresPeers() || raft.IsLocalMsg(m.Type) || !r.screen(m) {
 		return
 	}
 	r.lastAck.received(m)
@@ -267,6 +271,9 @@ func (r *Replica) Step(m *raftpb.Message) {
 		r.onHeartbeatRound(m)
 	}
 }
+
+// ignoresPeers reports whether the replica has stopped, bypasses Raft, or is installing a snapshot.
+func (r *Replica) ignoresPeers() bool { return r.err != nil || r.singleVoter.on || r.incoming != nil }
 
 // step passes m to Raft. Raft's errors (an unknown peer, a proposal without a leader) need no handling.
 func (r *Replica) step(m *raftpb.Message) {

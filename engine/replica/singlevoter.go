@@ -31,8 +31,11 @@ type singleVoter struct {
 // enterSingleVoter makes a single-member group start bypassing Raft, provided that the leader's whole log is committed
 // and applied.
 func (r *Replica) enterSingleVoter() {
-	if r.singleVoter.never || !r.onlyMember() || !r.leading() || r.transferring ||
-		r.applied != r.store.log.Last() || r.reads.len() > 0 {
+	if r.singleVoter.never || !r.onlyMember() || !r.leading() {
+		return
+	}
+	busy := r.transferring || r.applied != r.store.log.Last() || r.reads.len() > 0
+	if busy {
 		return
 	}
 	r.singleVoter.on = true

@@ -78,7 +78,8 @@ func (l *logTest) expect(first ids.LogIndex, terms ...ids.Term) {
 		for hi := lo + 1; hi <= last+1; hi++ {
 			for at := lo; at < hi; {
 				got, err := l.log.Entries(at, hi, 1<<40)
-				if err != nil || len(got) == 0 || len(got) > int(hi-at) || cap(got) != len(got) {
+				countValid := len(got) > 0 && len(got) <= int(hi-at)
+				if err != nil || !countValid || cap(got) != len(got) {
 					l.t.Fatalf("entries [%d, %d): got %d entries, capacity %d, error %v", at, hi, len(got), cap(got),
 						err)
 				}
@@ -95,8 +96,9 @@ func (l *logTest) expect(first ids.LogIndex, terms ...ids.Term) {
 	_, below := l.log.Entries(first-1, last+1, 1)
 	_, beyond := l.log.Entries(last+1, last+2, 1)
 	_, termBeyond := l.log.Term(last + 1)
-	if !errors.Is(beyond, replica.ErrUnavailable) || !errors.Is(termBeyond, replica.ErrUnavailable) ||
-		first <= last && !errors.Is(below, replica.ErrCompacted) {
+	refusesBeyond := errors.Is(beyond, replica.ErrUnavailable) && errors.Is(termBeyond, replica.ErrUnavailable)
+	refusesBelow := first > last || errors.Is(below, replica.ErrCompacted)
+	if !refusesBeyond || !refusesBelow {
 		l.t.Fatalf("wrong errors for reads outside the log: %v, %v, %v", below, beyond, termBeyond)
 	}
 	if _, err := l.log.Term(first - 1); err != nil {
