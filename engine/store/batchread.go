@@ -36,7 +36,8 @@ func (r *batchRead) plan(f *file, h reader, blocks []block, offset ids.Offset, m
 		if it.kind != entryBatch && it.kind != entryHollow || it.end() <= offset {
 			return true
 		}
-		switch left -= it.bytes; {
+		left -= it.bytes
+		switch {
 		case it.delta < 0, it.base >= r.end:
 			return false
 		case it.kind == entryHollow:
@@ -110,7 +111,8 @@ func extentsIn(segment uint64, items []item, extents []wal.Extent) []wal.Extent 
 func readLocal(f *file, h reader, items []item, alloc func(int) []byte, out [][]byte) error {
 	start, last := items[0].pos, &items[len(items)-1]
 	var buf []byte
-	if bytes := last.pos + last.bytes - start; alloc == nil {
+	bytes := last.pos + last.bytes - start
+	if alloc == nil {
 		buf = make([]byte, bytes)
 	} else {
 		buf = alloc(int(bytes))

@@ -85,8 +85,9 @@ func (s *Shared) Collect(thorough bool) (more bool, err error) {
 	defer s.collecting.Unlock()
 	changed := s.takeChanges()
 	thorough = thorough || changed.sweep
-	quiet := len(changed.segments) == 0 && !changed.holdEnded && !changed.recount && !changed.run
-	if quiet && !thorough && len(s.table.watched) == 0 && s.table.next == s.log.OldestSeq() {
+	referencesChanged := len(changed.segments) > 0 || changed.holdEnded || changed.recount
+	mustRun := thorough || changed.run
+	if !referencesChanged && !mustRun && !s.hasSegmentsToExamine() {
 		return false, nil
 	}
 	c := s.beginCollection(changed, thorough)
@@ -101,6 +102,11 @@ func (s *Shared) Collect(thorough bool) (more bool, err error) {
 	more = c.backlog && !c.blocked || c.merging
 	s.update(func() { s.changes.run = s.changes.run || more || c.again })
 	return more, err
+}
+
+// hasSegmentsToExamine reports whether a segment is watched, or the WAL has released segments that the table lacks.
+func (s *Shared) hasSegmentsToExamine() bool {
+	return len(s.table.watched) > 0 || s.table.next != s.log.OldestSeq()
 }
 
 // publishStats makes Shared.Stats describe the table.
@@ -293,7 +299,8 @@ func (c *collection) pack(seq uint64, live liveExtents) (space int64, err error)
 // The caller has taken the segment out of the table.
 func (c *collection) trimOne(p *segmentState, live liveExtents) (err error) {
 	pack := c.cannotPunch || p.isPunched()
-	if !c.cannotPunch && !p.Packed && c.copiesInIdleTime() && 2*(p.Space-live.pages()) < p.dead() {
+	mayCopyLater := !c.cannotPunch && !p.Packed && c.copiesInIdleTime()
+	if mayCopyLater && 2*(p.Space-live.pages()) < p.dead() { // holes would free less than half of the dead space
 		worth := p.deadShare() >= deadShareMin
 		if !worth || !p.trim.urgent && c.idle {
 			p.trim = trimState{live: p.live, left: true}

@@ -45,8 +45,10 @@ func (e *Entry) HasConsistentHeader() bool {
 		return false
 	}
 	field := func(pos int) int64 { return int64(binary.BigEndian.Uint32(e.Data[pos:])) }
-	return field(posLength)+posEpoch == int64(len(e.Data)) && field(posEpoch) == int64(e.Term) &&
-		e.Data[posMagic] == 2 && field(posLastDelta)+1 == field(posCount) && e.Data[posCovered+1]&attrControl == 0
+	matchesEntry := field(posLength)+posEpoch == int64(len(e.Data)) && field(posEpoch) == int64(e.Term)
+	wellFormed := e.Data[posMagic] == 2 && field(posLastDelta)+1 == field(posCount)
+	isControl := e.Data[posCovered+1]&attrControl != 0
+	return matchesEntry && wellFormed && !isControl
 }
 
 // The fields of a v2 record batch that the store uses. Source: Kafka's DefaultRecordBatch.
@@ -110,7 +112,9 @@ func (e *Entry) meta() meta {
 	m := meta{kind: entryEmpty, typ: e.Type, term: e.Term}
 	switch {
 	case e.isBatch():
-		m.kind, m.bytes, m.maxMS = entryBatch, int64(len(e.Data)), batchMS(e.Data)
+		m.kind = entryBatch
+		m.bytes = int64(len(e.Data))
+		m.maxMS = batchMS(e.Data)
 		m.delta = lastDelta(e.Data)
 	case len(e.Data) > 0:
 		m.kind, m.payload = entryPayload, e.Data
@@ -281,8 +285,9 @@ func parseSpan(f *frame) (s span, last ids.Term, ok bool) {
 	if f.kind == kindRefs && len(b) >= spanBytes+8 {
 		s.segment = u(9)
 	}
-	ok = s.count > 0 && s.count <= int64(len(b)-s.fixedBytes()) && s.bytes >= 0 && s.end >= s.base && s.logPos >= 0
-	return s, ids.Term(u(8)), ok && s.kind() == f.kind
+	countFits := s.count > 0 && s.count <= int64(len(b)-s.fixedBytes())
+	rangesValid := s.bytes >= 0 && s.end >= s.base && s.logPos >= 0
+	return s, ids.Term(u(8)), countFits && rangesValid && s.kind() == f.kind
 }
 
 // decodeItems decodes the entries of an index frame. ok is false if they are malformed or do not add up to the totals
@@ -292,8 +297,7 @@ func decodeItems(s *span, body []byte, out []item) (_ []item, ok bool) {
 	out = slices.Grow(out, int(s.count))
 	term, ms := s.term, int64(0)
 	end := s.base
-	bytes := int64(0)
-	lastEnd := int64(0)
+	var bytes, lastEnd int64
 	for i := int64(0); i < s.count; i++ {
 		flags := d.byte()
 		m := item{meta: meta{kind: flags & entryKinds}, index: s.first + ids.LogIndex(i), base: end}
@@ -316,7 +320,8 @@ func decodeItems(s *span, body []byte, out []item) (_ []item, ok bool) {
 				lastEnd = m.pos + m.bytes
 			}
 			d.bad = d.bad || m.pos < 0 || lastEnd < 0
-			d.bad = d.bad || m.bytes < batchHeaderBytes || m.bytes > s.bytes || m.delta < -1 || m.delta > math.MaxInt32
+			sizeFits := m.bytes >= batchHeaderBytes && m.bytes <= s.bytes
+			d.bad = d.bad || !sizeFits || !validDelta(m.delta)
 			end += ids.Offset(m.delta) + 1
 			bytes += m.bytes
 		case entryPayload:
@@ -324,18 +329,31 @@ func decodeItems(s *span, body []byte, out []item) (_ []item, ok bool) {
 		case entryHollow:
 			m.delta = int64(d.uvarint()) - 1
 			m.payload, end = d.take(d.uvarint()), end+ids.Offset(m.delta)+1
-			d.bad = d.bad || !s.hollow || m.delta < -1 || m.delta > math.MaxInt32
+			d.bad = d.bad || !s.hollow || !validDelta(m.delta)
 		}
-		if d.bad || s.segment != 0 && m.kind != entryBatch || s.hollow && m.kind == entryBatch {
+		if d.bad || !s.mayList(m.kind) {
 			return nil, false
 		}
 		out = append(out, m)
 	}
-	if end != s.end || bytes != s.bytes && !s.hollow || len(d.b) != 0 {
+	addsUp := end == s.end && (bytes == s.bytes || s.hollow)
+	if !addsUp || len(d.b) != 0 {
 		return nil, false
 	}
 	return out, true
 }
+
+// mayList reports whether the index frame may list an entry of the given kind. A hollow frame lists no batches, and a
+// frame that refers to a shared segment lists only batches.
+func (s *span) mayList(kind uint8) bool {
+	if kind == entryBatch {
+		return !s.hollow
+	}
+	return s.segment == 0
+}
+
+// validDelta reports whether delta can be the last offset delta of an entry. An entry without offsets has -1.
+func validDelta(delta int64) bool { return delta >= -1 && delta <= math.MaxInt32 }
 
 // fieldReader reads the variable-length fields of a frame. After an error it sets the bad flag and returns zeros.
 type fieldReader struct {

@@ -26,7 +26,11 @@ func (s *Shared) Erase(through uint64, erased map[uint64]int64) (more bool, err 
 	var wanted []uint64
 	for _, seg := range segments {
 		state := s.table.states[seg.Seq]
-		if state == nil || state.held || state.live == 0 || seg.Seq > through || erased[seg.Seq] == state.live {
+		if state == nil || seg.Seq > through {
+			continue
+		}
+		alreadyErased := erased[seg.Seq] == state.live
+		if state.held || state.live == 0 || alreadyErased {
 			continue
 		}
 		if more = len(wanted) == trimsMax; more {

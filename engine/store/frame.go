@@ -65,7 +65,8 @@ var errFrame = errors.New("no valid frame")
 func parseHeader(h []byte, pos int64) (f frame, length int64, err error) {
 	f = frame{kind: h[8], pos: int64(binary.BigEndian.Uint64(h[16:])), durable: int64(binary.BigEndian.Uint64(h[24:]))}
 	length = int64(binary.BigEndian.Uint32(h[4:]))
-	if f.pos != pos || h[9] != frameVersion || length > frameBytesMax || f.durable < 0 || f.durable > pos {
+	positionsValid := f.pos == pos && f.durable >= 0 && f.durable <= pos
+	if !positionsValid || h[9] != frameVersion || length > frameBytesMax {
 		return f, 0, errFrame
 	}
 	return f, length, nil

@@ -90,7 +90,8 @@ func (l *Log) covered(f *file, covers func(ids.LogIndex, ids.Offset, ids.Offset)
 		}
 		return walk(f, h, blocks, func(sp *span) bool { return !sp.hollow }, func(it *item) bool {
 			if it.kind == entryBatch && covers(it.index, it.base, it.end()) {
-				c.CoveredBatches, c.CoveredBytes = c.CoveredBatches+1, c.CoveredBytes+it.bytes
+				c.CoveredBatches++
+				c.CoveredBytes += it.bytes
 				if it.segment == 0 {
 					c.localBytes += it.bytes
 				}
@@ -147,7 +148,9 @@ func (l *Log) mergeFrom(files []*file, bytes int64) int {
 			bytes+before.sum.batchBytes() > l.fileBytes.Load() {
 			break
 		}
-		from, entries, bytes = from-1, entries+before.entries(), bytes+before.sum.batchBytes()
+		from--
+		entries += before.entries()
+		bytes += before.sum.batchBytes()
 		if before.sum.localBytes > 0 {
 			break
 		}

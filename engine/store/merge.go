@@ -132,7 +132,8 @@ func (l *mergedLog) moveSome(segments []uint64) (moved bool, err error) {
 				return ErrStaged
 			}
 			copies, next, err = l.readRemains(f, segments)
-			if next > 0 || err != nil && !errors.Is(err, ErrCompacted) || errors.Is(err, errReplaced) {
+			failed := err != nil && !errors.Is(err, ErrCompacted)
+			if next > 0 || failed || errors.Is(err, errReplaced) {
 				return err
 			}
 		}

@@ -129,7 +129,8 @@ func (l *Log) salvageItems(f *file, items []item) (out Salvaged, err error) {
 			out.Entries = append(out.Entries, one[0])
 		case err != nil && out.Entries == nil:
 			corrupt, ok := errors.AsType[*CorruptError](err)
-			out.BadSector = out.BadSector || ok && corrupt.BadSector || !errors.Is(err, ErrCorrupt)
+			badSector := ok && corrupt.BadSector || !errors.Is(err, ErrCorrupt)
+			out.BadSector = out.BadSector || badSector
 			at := wal.Place{Index: uint64(it.index), Term: uint64(it.term), Extent: wal.Extent{Bytes: it.bytes}}
 			out.Damaged = append(out.Damaged, Ref{Place: at, Base: it.base, End: it.end(), MaxTimestampMS: it.maxMS})
 		default:

@@ -75,8 +75,10 @@ func (w *writer) hasRoom(m *meta, fileBytes int64) bool {
 // exceedsTimeSpan reports whether the entry would make the file span more than fileMS. The span is limited because
 // time-based retention keeps a file until its newest batch expires.
 func (w *writer) exceedsTimeSpan(m *meta, fileMS int64) bool {
-	return fileMS > 0 && w.firstMS > 0 && m.kind == entryBatch && m.maxMS-w.firstMS > fileMS &&
-		len(w.filled) < timedFilesMax
+	if fileMS <= 0 || len(w.filled) >= timedFilesMax {
+		return false
+	}
+	return m.kind == entryBatch && w.firstMS > 0 && m.maxMS-w.firstMS > fileMS
 }
 
 // roll seals the current file and creates the next file. Both changes become durable with the next checkpoint.

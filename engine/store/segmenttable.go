@@ -67,8 +67,9 @@ func (p *segmentState) isPunched() bool { return p.isTrimmed() && !p.trim.left &
 
 // trimmable reports whether trimming the segment can free a useful amount of space.
 func (p *segmentState) trimmable() bool {
+	postponed := p.held || p.waits
 	switch {
-	case p.held || p.waits || p.live == 0 || p.trim.failed:
+	case postponed || p.live == 0 || p.trim.failed:
 		return false
 	case p.isLeft():
 		return p.deadShare() >= deadShareMin
@@ -212,7 +213,10 @@ func (c *collection) refresh(seq uint64, why cause) error {
 	}
 	declining := p.decline.ongoing(live, c.began, c.settleTime())
 	mayWait := !p.trim.cleaned && !p.trim.urgent && !c.thorough
-	p.waits = mayWait && (declining || seg.Packed && inSorted(c.merge.segments, seq))
+	p.waits = false
+	if mayWait {
+		p.waits = declining || seg.Packed && inSorted(c.merge.segments, seq)
+	}
 	p.small = c.Bounds != nil && live < c.Bounds.MergeBytes
 	if p.waits || !p.decline.first.IsZero() {
 		t.watch(seq)

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 
 	"dyno/engine/ids"
@@ -53,7 +52,8 @@ func (l *Log) metaOf(r *Ref) (meta, error) {
 		return m, err
 	}
 	_, _, end := l.w.position()
-	if r.Base != end || m.delta < -1 || m.delta > math.MaxInt32 || m.bytes < batchHeaderBytes || m.pos < 0 {
+	extentValid := m.pos >= 0 && m.bytes >= batchHeaderBytes
+	if r.Base != end || !validDelta(m.delta) || !extentValid {
 		return m, fmt.Errorf("%w: reference %+v is invalid (the next offset of the log is %d)", ErrBadBatch, *r, end)
 	}
 	return m, nil

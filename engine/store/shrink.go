@@ -92,10 +92,13 @@ type expiredPrefix struct {
 // dropExpired implements the second half of Shrink.
 func (l *Log) dropExpired(offset ids.Offset, urgent bool) (freed int64, err error) {
 	files := l.view.Load().files
-	if len(files) == 0 || offset <= files[0].id.base || offset >= files[0].sum.end || mutant.KeepExpired.On() {
+	if len(files) == 0 || mutant.KeepExpired.On() {
 		return 0, nil
 	}
 	f := files[0]
+	if offset <= f.id.base || offset >= f.sum.end {
+		return 0, nil
+	}
 	if l.expired.file != f.id || l.expired.offset != offset {
 		if l.expired, err = l.findExpired(f, offset); err != nil {
 			return 0, err

@@ -69,7 +69,10 @@ func (r *references) examine(class iosched.Class, segments []uint64) (map[uint64
 		if gap := it.pos - o.end; l != o.log || gap < 0 || gap > adjacentGap {
 			o.runs++
 		}
-		o.bytes, o.batches, o.log, o.end = o.bytes+it.bytes, o.batches+1, l, it.pos+it.bytes
+		o.bytes += it.bytes
+		o.batches++
+		o.log = l
+		o.end = it.pos + it.bytes
 	})
 	for _, o := range orders {
 		o.log = nil
@@ -105,7 +108,7 @@ func (s *Shared) Sort(ctx context.Context) (more bool, err error) {
 	orders, err := refs.examine(iosched.Sort,
 		slices.DeleteFunc(slices.Clone(due), func(seq uint64) bool { return s.sorts[seq].order != nil }))
 	for seq, o := range orders {
-		s.sorts[seq] = (sortState{order: o})
+		s.sorts[seq] = sortState{order: o}
 		if o.bytes != refs.live[seq] {
 			s.postpone(seq, err)
 		}

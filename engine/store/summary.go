@@ -61,7 +61,9 @@ func parseName(name string) (fileID, bool) {
 	first, err1 := strconv.ParseUint(a, 10, 64)
 	base, err2 := strconv.ParseInt(b, 10, 64)
 	id := fileID{first: ids.LogIndex(first), base: ids.Offset(base)}
-	return id, ok && err1 == nil && err2 == nil && base >= 0 && first > 0 && id.name() == name
+	parsed := ok && err1 == nil && err2 == nil
+	inRange := first > 0 && base >= 0
+	return id, parsed && inRange && id.name() == name
 }
 
 func (h head) body() []byte {
@@ -89,7 +91,8 @@ func parseHead(body []byte, name fileID) (h head, ok bool) {
 		h.logBytes = int64(d.u64())
 		ok = h.id.first >= name.first && h.id.base >= name.base && h.logBytes >= 0
 	}
-	return h, ok && magic == headMagic && !d.bad && len(d.b) == 0
+	fullyRead := !d.bad && len(d.b) == 0
+	return h, ok && magic == headMagic && fullyRead
 }
 
 // summary describes the entries of a file from its start up to a given index frame.
@@ -115,8 +118,8 @@ func (s *summary) holeBytes() int64 { return s.logBytes - s.localBytes }
 
 // same reports whether two summaries agree in the fields that a checkpoint stores, apart from the runs.
 func (s *summary) same(o *summary) bool {
-	return s.last == o.last && s.lastTerm == o.lastTerm && s.end == o.end && s.logBytes == o.logBytes &&
-		s.maxMS == o.maxMS
+	sameEnd := s.last == o.last && s.lastTerm == o.lastTerm && s.end == o.end
+	return sameEnd && s.logBytes == o.logBytes && s.maxMS == o.maxMS
 }
 
 func (s *summary) append(b []byte) []byte {

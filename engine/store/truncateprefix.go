@@ -30,9 +30,12 @@ func (l *Log) TruncateObsolete(offset ids.Offset, keep ids.LogIndex, newState fu
 	}
 	files := l.view.Load().files
 	n := 0
-	for n < len(files) && files[n].sum.end <= offset && files[n].sum.last >= files[n].id.first &&
-		files[n].sum.last < keep {
-		freed += files[n].sum.batchBytes()
+	for _, f := range files {
+		isEmpty := f.sum.last < f.id.first
+		if isEmpty || f.sum.end > offset || f.sum.last >= keep {
+			break
+		}
+		freed += f.sum.batchBytes()
 		n++
 	}
 	if n == 0 {
@@ -77,7 +80,9 @@ func (l *Log) TruncateAll(at Boundary, state []byte) error {
 		return err
 	}
 	_, last := l.view.Load().bounds()
-	if at.Index < last.Index || at.Term < last.Term || at.End < last.End || at.Index == last.Index && at != last {
+	goesBack := at.Index < last.Index || at.Term < last.Term || at.End < last.End
+	contradictsLast := at.Index == last.Index && at != last
+	if goesBack || contradictsLast {
 		return fmt.Errorf("%w: cannot restart the log at %+v, which is before its end at %+v", ErrGap, at, last)
 	}
 	return l.restart(fileID{first: at.Index + 1, prevTerm: at.Term, base: at.End}, state, byRetention)
