@@ -335,7 +335,8 @@ func (c *Config) checkAddrs() error {
 		}
 	}
 	host, _, _ := net.SplitHostPort(c.KafkaAddr)
-	if c.KafkaAddr != "" && c.AdvertisedKafka == "" && (host == "" || net.ParseIP(host).IsUnspecified()) {
+	allInterfaces := c.KafkaAddr != "" && (host == "" || net.ParseIP(host).IsUnspecified())
+	if allInterfaces && c.AdvertisedKafka == "" {
 		return fmt.Errorf("%w: kafka address %q listens on all interfaces: set --advertised-kafka to the address "+
 			"that clients connect to", ErrConfig, c.KafkaAddr)
 	}

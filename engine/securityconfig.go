@@ -105,6 +105,7 @@ func (c *Config) checkSecurity() error {
 		}
 	}
 	enforce := s.Authorization == AuthorizationEnforce
+	plaintextPeers := len(c.Peers) > 0 && (c.PeerTLS == nil || s.PeerPlaintext)
 	switch {
 	case len(all) > metadata.ListenersMax:
 		return fmt.Errorf("%d listeners: want at most %d", len(all), metadata.ListenersMax)
@@ -114,7 +115,7 @@ func (c *Config) checkSecurity() error {
 		return fmt.Errorf("session lifetime %v: want at least 1s", s.SessionLifetime)
 	case enforce && s.AdminTLS == nil:
 		return errors.New("authorization needs admin_tls, because operators log in on the admin port")
-	case enforce && len(c.Peers) > 0 && (c.PeerTLS == nil || s.PeerPlaintext):
+	case enforce && plaintextPeers:
 		return errors.New("authorization needs peer_tls, and peer_tls.transitional must be false")
 	case enforce && len(s.SuperUsers) == 0:
 		return errors.New("authorization needs at least one superuser, who creates the ACLs")

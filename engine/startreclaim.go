@@ -113,7 +113,9 @@ func (n *Node) adoptObsolete(ctx context.Context) {
 	for _, r := range n.replicas.List() {
 		s := r.Settings()
 		leader, _ := r.Leader()
-		if !s.Compact || !r.CleansInSteps() || s.MinInsyncSites > 1 || leader == 0 || leader == n.dir.Node {
+		mayAdopt := s.Compact && r.CleansInSteps() && s.MinInsyncSites <= 1
+		follows := leader != 0 && leader != n.dir.Node
+		if !mayAdopt || !follows {
 			continue
 		}
 		c, err := n.peers.Client.Copy(ctx, leader, admin.Copy{

@@ -168,7 +168,9 @@ func (c *Cluster) checkHighWatermark(m *machine, index ids.LogIndex) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	end := c.logs[m.p].ends[index-1]
-	if hw != end && (c.cfg.MinSites <= 1 || hw > end) || hw < m.hw {
+	mayLag := c.cfg.MinSites > 1 // committed records stay hidden until enough sites have them
+	matchesLog := hw == end || mayLag && hw < end
+	if !matchesLog || hw < m.hw {
 		c.violation("node %d p%d: wrong high watermark %d (it was %d before, and the committed records end at "+
 			"offset %d)", m.n.id, m.p, hw, m.hw, end)
 	}

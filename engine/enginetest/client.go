@@ -45,7 +45,11 @@ func (n *Node) propose(p int, data []byte, wait replica.Wait) (*Put, error) {
 		return nil, err
 	}
 	put := &Put{n: n, p: p, since: n.parts[p].Group.Members().At}
-	put.Data, put.Wait, put.Batch, put.Reply, put.AppendTimeMS = data, wait, in, put, -1
+	put.Data = data
+	put.Wait = wait
+	put.Batch = in
+	put.Reply = put
+	put.AppendTimeMS = -1
 	n.c.note("put  %d: p%d %s", n.id, p, text(data))
 	if err := n.parts[p].Append(&put.Append); err != nil {
 		return nil, err

@@ -321,8 +321,9 @@ func (c *Cluster) converged() bool {
 			if !ok {
 				continue
 			}
-			if o := n.parts[p].Offsets(); st.Applied != end || st.Last != end || n.store.waiting() > 0 ||
-				o.HighWatermark != o.LogEnd {
+			o := n.parts[p].Offsets()
+			caughtUp := st.Applied == end && st.Last == end
+			if !caughtUp || n.store.waiting() > 0 || o.HighWatermark != o.LogEnd {
 				return false
 			}
 			leader = leader || st.State == replica.Leader

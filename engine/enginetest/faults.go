@@ -310,7 +310,10 @@ func (s *Sim) falseAlarm() bool {
 	all := s.rng.IntN(2) == 0
 	told := false
 	for _, n := range s.c.nodes {
-		if n.up && n != about && (all || s.rng.IntN(2) == 0) {
+		if !n.up || n == about {
+			continue
+		}
+		if all || s.rng.IntN(2) == 0 {
 			n.Suspect(about.id)
 			told = true
 		}

@@ -194,10 +194,11 @@ func (n *Node) ToFiles(p int) bool {
 		if m.Files.Last() < last {
 			n.c.note("file %d: p%d up to %d", n.id, p, last)
 		}
-		if err := n.offloader.Offload(m.Replica, last); !m.Removed() {
-			return err
+		err := n.offloader.Offload(m.Replica, last)
+		if m.Removed() {
+			return nil
 		}
-		return nil
+		return err
 	})
 }
 

@@ -88,8 +88,8 @@ func count(list []ids.ReplicaID, holds func(ids.ReplicaID) bool) (n int) {
 
 // same reports whether m equals o, the membership that a replica reports.
 func (m *membership) same(o *replica.Members) bool {
-	return slices.Equal(m.voters, sorted(o.Voters)) && slices.Equal(m.outgoing, sorted(o.Outgoing)) &&
-		slices.Equal(m.learners, sorted(o.Learners)) && slices.Equal(m.next, sorted(o.LearnersNext))
+	sameVoters := slices.Equal(m.voters, sorted(o.Voters)) && slices.Equal(m.outgoing, sorted(o.Outgoing))
+	return sameVoters && slices.Equal(m.learners, sorted(o.Learners)) && slices.Equal(m.next, sorted(o.LearnersNext))
 }
 
 func sorted(list []ids.ReplicaID) []ids.ReplicaID { return slices.Sorted(slices.Values(list)) }

@@ -142,7 +142,10 @@ func (n *Node) start() error {
 	}
 	n.startReclaim()
 	n.recycling.on.Store(true)
-	n.up, n.parts, n.leaving, n.image = true, map[int]*machine{}, map[int]*machine{}, n.c.meta.Image()
+	n.up = true
+	n.parts = map[int]*machine{}
+	n.leaving = map[int]*machine{}
+	n.image = n.c.meta.Image()
 	for p := range n.c.cfg.Partitions {
 		if id := n.has[p]; id != 0 && id != placedIn(n.image, p).On(n.id) {
 			n.c.savePastLog(n, p)

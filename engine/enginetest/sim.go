@@ -176,7 +176,9 @@ func Simulate(cfg SimConfig) *SimResult {
 	s.createClients()
 	s.play()
 	s.finish()
-	s.res.Steps, s.res.Hash, s.res.Snapshots = s.step, s.c.Hash(), s.c.snapshots
+	s.res.Steps = s.step
+	s.res.Hash = s.c.Hash()
+	s.res.Snapshots = s.c.snapshots
 	s.res.Quiets, s.res.MovesDone = s.c.trace.quiets, s.c.moved
 	r := s.c.reclaimed
 	s.res.Released, s.res.SharedBytes = int(r.released), int(r.sharedBytes)
@@ -261,7 +263,8 @@ func (s *Sim) stimulate() {
 			n.Tick()
 		}
 	case r < 720:
-		if n.up && n.Waiting() > 0 && (!n.slow || s.rng.IntN(20) == 0) {
+		hasAppend := n.up && n.Waiting() > 0
+		if hasAppend && (!n.slow || s.rng.IntN(20) == 0) {
 			n.Pass()
 		}
 	case r < 1000-s.faultRate:

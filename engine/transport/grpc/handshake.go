@@ -59,10 +59,13 @@ func readHello(md metadata.MD) (h hello, err error) {
 	h.cluster = first(md, keyCluster)
 	h.from, h.to = ids.NodeID(number(keyFrom, 32)), ids.NodeID(number(keyTo, 32))
 	h.lane = transport.Lane(number(keyLane, 8))
-	if err == nil && (h.from < 1 || h.to < 1 || h.lane >= transport.Lanes) {
-		err = fmt.Errorf("%w: invalid hello from node %d to node %d on lane %v", ErrVersion, h.from, h.to, h.lane)
+	if err != nil {
+		return h, err
 	}
-	return h, err
+	if h.from < 1 || h.to < 1 || h.lane >= transport.Lanes {
+		return h, fmt.Errorf("%w: invalid hello from node %d to node %d on lane %v", ErrVersion, h.from, h.to, h.lane)
+	}
+	return h, nil
 }
 
 func first(md metadata.MD, key string) string {

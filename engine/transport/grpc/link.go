@@ -200,7 +200,9 @@ func (c *Config) frame(batch []transport.Envelope) (n int) {
 		m := &batch[n].Message
 		size := wireBound(m)
 		entries += len(m.Entries)
-		if bytes+size > c.MessageBytesMax || entries > entriesMax || n > 0 && bytes+size > c.FrameBytes {
+		tooLarge := bytes+size > c.MessageBytesMax || entries > entriesMax
+		frameFull := n > 0 && bytes+size > c.FrameBytes
+		if tooLarge || frameFull {
 			break
 		}
 		bytes += size

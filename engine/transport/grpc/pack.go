@@ -85,7 +85,8 @@ type part struct {
 // memory. The scratch memory returns to the pool when gRPC frees the buffers.
 func (p *packer) pack(batch []transport.Envelope) mem.BufferSlice {
 	head, small := p.pool.Get(headBytes), p.pool.Get(0)
-	p.head, p.small, p.parts = *head, *small, p.parts[:0]
+	p.head, p.small = *head, *small
+	p.parts = p.parts[:0]
 	for i := range batch {
 		p.envelope(&batch[i])
 	}

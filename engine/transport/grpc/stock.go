@@ -80,7 +80,8 @@ func unmarshalStock(batch []transport.Envelope, data mem.BufferSlice) ([]transpo
 		}
 		e.Group = ids.GroupID(inner.uvarint())
 		message := inner.field(tagMessage)
-		if r.bad || inner.bad || message.bad || len(inner.b) > 0 {
+		malformed := r.bad || inner.bad || message.bad
+		if malformed || len(inner.b) > 0 {
 			return batch, fmt.Errorf("%w: envelope %d cannot be decoded", ErrMalformed, len(batch)-1)
 		}
 		err := e.Message.Unmarshal(message.b)

@@ -82,8 +82,12 @@ func (d *decoder) message(r *fields, env *transport.Envelope, free []raftpb.Entr
 	m.Type = raftpb.MessageType(head[0])
 	m.Reject = flags&flagReject != 0
 	env.Group = ids.GroupID(r.uvarint())
-	m.To, m.From, m.Term = r.uvarint(), r.uvarint(), r.uvarint()
-	m.LogTerm, m.Index, m.Commit = r.uvarint(), r.uvarint(), r.uvarint()
+	m.To = r.uvarint()
+	m.From = r.uvarint()
+	m.Term = r.uvarint()
+	m.LogTerm = r.uvarint()
+	m.Index = r.uvarint()
+	m.Commit = r.uvarint()
 	if flags&flagRare != 0 {
 		m.Vote, m.RejectHint = r.uvarint(), r.uvarint()
 	}
@@ -116,7 +120,8 @@ func (d *decoder) message(r *fields, env *transport.Envelope, free []raftpb.Entr
 	for i, n := range d.lengths {
 		m.Entries[i].Data = r.bytes(uint64(n))
 	}
-	d.aliasesFrame = d.aliasesFrame || len(m.Entries) > 0 || len(m.Context) > 0 || m.Snapshot != nil
+	hasPayload := len(m.Entries) > 0 || len(m.Context) > 0 || m.Snapshot != nil
+	d.aliasesFrame = d.aliasesFrame || hasPayload
 	return free
 }
 

@@ -68,7 +68,8 @@ func (e *encoder) reset() {
 	e.cuts = e.cuts[:0]
 	e.frames = e.frames[:0]
 	e.pieces = e.pieces[:0]
-	e.cutBytes, e.refused = 0, e.refused[:0]
+	e.refused = e.refused[:0]
+	e.cutBytes = 0
 }
 
 // pack encodes the queued messages from index i until a size limit is reached. It returns the index of the first

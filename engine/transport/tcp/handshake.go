@@ -106,8 +106,8 @@ func readHello(r io.Reader) (hello, error) {
 		lane:    transport.Lane(b[16]),
 		cluster: string(whole[18:end]),
 	}
-	if crc32c.Checksum(whole[:end]) != binary.LittleEndian.Uint32(whole[end:]) ||
-		len(h.cluster) != int(b[17]) || h.from <= 0 || h.lane >= transport.Lanes {
+	intact := crc32c.Checksum(whole[:end]) == binary.LittleEndian.Uint32(whole[end:]) && len(h.cluster) == int(b[17])
+	if !intact || h.from <= 0 || h.lane >= transport.Lanes {
 		return hello{}, fmt.Errorf("%w: invalid hello %x", ErrProtocol, whole)
 	}
 	return h, nil
@@ -188,10 +188,11 @@ func handshake(nc net.Conn, h hello) (frameMax int, err error) {
 	if err != nil {
 		return 0, fmt.Errorf("read the handshake response: %w", err)
 	}
+	frameMaxValid := a.frameMax >= frameBytesMaxMin && a.frameMax <= frameBytesMaxMax
 	switch refusal := refusals[a.code]; {
 	case refusal != nil:
 		return 0, fmt.Errorf("%w: refused by node %d, which uses protocol version %d", refusal, a.node, a.version)
-	case a.code != codeOK || a.version != version || a.frameMax < frameBytesMaxMin || a.frameMax > frameBytesMaxMax:
+	case a.code != codeOK || a.version != version || !frameMaxValid:
 		return 0, fmt.Errorf("%w: invalid handshake response %+v", ErrProtocol, a)
 	case a.node != h.to:
 		return 0, fmt.Errorf("%w: node %d answered, want node %d", ErrWrongNode, a.node, h.to)
