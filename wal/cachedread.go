@@ -96,8 +96,9 @@ func (v View) prefetchExtents(f vfs.File, file fileID, extents []Extent) {
 		n := countNearbyExtents(extents)
 		span := Extent{extents[0].Pos, extents[n-1].end() - extents[0].Pos}
 		id := chunkID{file, span.Pos / chunkBytes}
-		if vfs.Load(f, span.Pos, span.Bytes) && sealed && span.Bytes <= smallReadBytes &&
-			l.missed.add(id, loaded < chunksPerRead) {
+		missed := vfs.Load(f, span.Pos, span.Bytes)
+		mayLoadChunk := sealed && span.Bytes <= smallReadBytes
+		if missed && mayLoadChunk && l.missed.add(id, loaded < chunksPerRead) {
 			loaded++
 			vfs.Load(f, id.number*chunkBytes, chunkBytes)
 		}
@@ -135,7 +136,8 @@ func readCached(f vfs.File, extents []Extent, alloc func(int) []byte, each func(
 func readSpan(f vfs.File, extents []Extent, alloc func(int) []byte, each func(Extent, []byte) error) error {
 	start, bytes := extents[0].Pos, totalBytes(extents)
 	var buf, compact []byte
-	if span := extents[len(extents)-1].end() - start; alloc == nil {
+	span := extents[len(extents)-1].end() - start
+	if alloc == nil {
 		buf = make([]byte, span)
 		if span > 2*bytes { // the caller counts only its extents, which would keep the gaps alive
 			compact = make([]byte, bytes)

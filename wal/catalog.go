@@ -190,8 +190,10 @@ func decodeCatalog(b []byte, id logID) *catalog {
 		return nil
 	}
 	size := int(binary.LittleEndian.Uint32(b[16:]))
-	if size < catalogHeaderBytes || size > len(b) || binary.LittleEndian.Uint32(b[12:]) != catalogVersion ||
-		binary.LittleEndian.Uint32(b[8:]) != sum(slices.Concat(id[:], b[12:size])) {
+	if size < catalogHeaderBytes || size > len(b) || binary.LittleEndian.Uint32(b[12:]) != catalogVersion {
+		return nil
+	}
+	if checksum := binary.LittleEndian.Uint32(b[8:]); checksum != sum(slices.Concat(id[:], b[12:size])) {
 		return nil
 	}
 	b = b[catalogHeaderBytes:size]

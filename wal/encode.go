@@ -120,7 +120,9 @@ func payloadBytes(r *Record) int {
 func (w *flusher) encode(h *header, data []byte, vote uint64, reserve bool) error {
 	if h.kind == KindState {
 		binary.LittleEndian.PutUint64(w.vote[:], vote)
-		data, h.dataSum, h.summed = w.vote[:], sum(w.vote[:]), true
+		data = w.vote[:]
+		h.dataSum = sum(data)
+		h.summed = true
 	}
 	n := len(data)
 	if err := w.ensureFrame(n, reserve); err != nil {

@@ -62,8 +62,10 @@ func (l *Log) SparesErased() (bool, error) {
 	p := l.pool
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return len(p.released)+len(p.reusable)+p.erasing.leaving == 0 && (p.ready == nil || p.ready.stale == erased) &&
-		p.staleSpare() == nil, errors.Join(p.erasing.err, p.err)
+	oldFiles := len(p.released) + len(p.reusable) + p.erasing.leaving
+	readyErased := p.ready == nil || p.ready.stale == erased
+	done := oldFiles == 0 && readyErased && p.staleSpare() == nil
+	return done, errors.Join(p.erasing.err, p.err)
 }
 
 func (p *pool) noteLeaving(segments int) {
@@ -257,7 +259,8 @@ type gapEraser struct {
 // eraseGap punches the whole pages of a gap, and examines the other bytes.
 func (e *gapEraser) eraseGap(from, to int64) error {
 	shortTail := e.packed == nil && to == e.end && to-from <= e.end/shortTailDivisor
-	if lo, hi := pageCeil(from), pageFloor(to); lo < hi && e.punches && !shortTail {
+	lo, hi := pageCeil(from), pageFloor(to)
+	if lo < hi && e.punches && !shortTail {
 		err := vfs.Punch(e.file, lo, hi-lo)
 		if e.punches = !errors.Is(err, errors.ErrUnsupported); e.punches {
 			return cmp.Or(err, e.examine(from, lo), e.examine(hi, to))

@@ -353,7 +353,8 @@ func (w *flusher) syncSegment() error {
 }
 
 func (w *flusher) datasync() error {
-	if mutant.NoSync.On() || mutant.FreshNoSync.On() || mutant.TwoSyncs.On() || mutant.LockedSync.On() {
+	mayOmitSync := mutant.NoSync.On() || mutant.FreshNoSync.On()
+	if mayOmitSync || mutant.TwoSyncs.On() || mutant.LockedSync.On() {
 		return w.mutantDatasync()
 	}
 	return w.seg.file.Datasync()

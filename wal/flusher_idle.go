@@ -30,8 +30,12 @@ func (w *flusher) idleStep() {
 // unconfirmed reports whether to write an empty frame that confirms the last frame as durable. It returns true if no
 // frame records the current durable watermark yet, and the segment has space for that frame and a clean-shutdown frame.
 func (w *flusher) unconfirmed() bool {
-	return !w.confirmed && w.seg != nil && w.pos+2*flushBytes <= w.seg.size && w.durable == point{w.seg.seq, w.pos} &&
-		w.l.Err() == nil
+	if w.confirmed || w.seg == nil {
+		return false
+	}
+	hasRoom := w.pos+2*flushBytes <= w.seg.size
+	allDurable := w.durable == point{w.seg.seq, w.pos}
+	return hasRoom && allDurable && w.l.Err() == nil
 }
 
 // confirm writes an empty frame whose durable watermark covers the previous frame. Corruption of the previous frame

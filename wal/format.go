@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -85,9 +86,7 @@ func writeFormat(fsys vfs.FS, dir string, id logID, version uint32) error {
 	if _, err = f.WriteAt(encodeFormat(id, version), 0); err == nil {
 		err = f.Datasync()
 	}
-	if cerr := f.Close(); err == nil {
-		err = cerr
-	}
+	err = cmp.Or(err, f.Close())
 	if err == nil {
 		err = fsys.Rename(tmp, name)
 	}
@@ -105,8 +104,8 @@ func writeFormat(fsys vfs.FS, dir string, id logID, version uint32) error {
 func syncParents(fsys vfs.FS, dir string) error {
 	for d := path.Clean(dir); d != path.Dir(d); d = path.Dir(d) {
 		err := fsys.SyncDir(path.Dir(d))
-		if err != nil && !errors.Is(err, fs.ErrPermission) && !errors.Is(err, syscall.EINVAL) &&
-			!errors.Is(err, syscall.EROFS) {
+		readOnly := errors.Is(err, syscall.EINVAL) || errors.Is(err, syscall.EROFS)
+		if err != nil && !errors.Is(err, fs.ErrPermission) && !readOnly {
 			return err
 		}
 	}

@@ -57,7 +57,9 @@ func (h *header) put(b []byte, k segKey, pos int64) {
 	binary.LittleEndian.PutUint32(b[0:], uint32(pos/alignBytes))
 	binary.LittleEndian.PutUint32(b[4:], h.size)
 	binary.LittleEndian.PutUint32(b[8:], h.dataSum)
-	b[12], b[13], b[14], b[15] = byte(h.kind), h.typ, 0, 0
+	b[12] = byte(h.kind)
+	b[13] = h.typ
+	b[14], b[15] = 0, 0
 	binary.LittleEndian.PutUint64(b[16:], h.stream)
 	binary.LittleEndian.PutUint64(b[24:], h.index)
 	binary.LittleEndian.PutUint64(b[32:], h.term)
@@ -156,7 +158,10 @@ func (f *flushHeader) decode(h *header, p []byte) {
 // get decodes the flush record at pos and reports whether its header and payload are valid.
 func (f *flushHeader) get(b []byte, k segKey, pos int64) bool {
 	var h header
-	if len(b) < flushBytes || !h.get(b, k, pos) || h.kind != kindFlush || h.size != flushBody {
+	if len(b) < flushBytes || !h.get(b, k, pos) {
+		return false
+	}
+	if h.kind != kindFlush || h.size != flushBody {
 		return false
 	}
 	p := b[headerBytes:flushBytes]

@@ -157,7 +157,9 @@ func (l *Log) check(a *Append) error {
 		return ErrReadOnly
 	}
 	limit := int(max(l.RecordBytesMax(), l.opts.OversizeBytesMax))
-	a.sums, a.bytes, a.deferSum = a.sums[:0], 0, l.defersChecksum(a)
+	a.deferSum = l.defersChecksum(a)
+	a.bytes = 0
+	a.sums = a.sums[:0]
 	if cap(a.sums) < len(a.Records) {
 		a.sums = a.few[:0]
 		if len(a.Records) > len(a.few) {

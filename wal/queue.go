@@ -93,7 +93,11 @@ func (q *queue) collect(d time.Duration, bytes int64) {
 	defer timer.Stop()
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	for q.enough = bytes; !over && !q.internal && q.closed == nil && q.bytes < bytes; {
+	q.enough = bytes
+	for !over && q.bytes < bytes {
+		if q.internal || q.closed != nil {
+			break
+		}
 		q.work.Wait()
 	}
 	q.enough = math.MaxInt64

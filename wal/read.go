@@ -181,7 +181,9 @@ func countNearby(locs []loc) int {
 	for i := 1; i < len(locs); i++ {
 		prev, next := &locs[i-1], &locs[i]
 		gap := next.at.pos() - (prev.at.pos() + prev.at.bytes())
-		if next.seg != prev.seg || gap < 0 || gap > gapBytesMax || next.at.pos()+next.at.bytes()-start > spanBytesMax {
+		nearby := next.seg == prev.seg && gap >= 0 && gap <= gapBytesMax
+		span := next.at.pos() + next.at.bytes() - start
+		if !nearby || span > spanBytesMax {
 			return i
 		}
 	}
@@ -210,7 +212,8 @@ func decodeRecord(id uint64, w *loc, buf []byte, start int64) (Record, error) {
 
 // describes reports whether h is the header of the entry at location w.
 func (h *header) describes(id uint64, w *loc) bool {
-	return h.stream == id && h.index == w.index && h.term == w.term && h.size == w.at.size
+	sameEntry := h.stream == id && h.index == w.index && h.term == w.term
+	return sameEntry && h.size == w.at.size
 }
 
 // damage returns a *DamageError for the entry at location w.

@@ -325,8 +325,8 @@ func (r *recovery) checkRoom() error {
 
 // clean reports whether the log was closed cleanly and can resume in its last segment.
 func (r *recovery) clean() bool {
-	return r.end.last.flags&flagClean != 0 && r.end.lastPos+flushBytes == r.end.end && !r.end.torn && r.fits() &&
-		!r.salvaging
+	endsWithCleanFrame := r.end.last.flags&flagClean != 0 && r.end.lastPos+flushBytes == r.end.end && !r.end.torn
+	return endsWithCleanFrame && r.fits() && !r.salvaging
 }
 
 // fits reports whether the last segment has space for the empty frame that flusher.resume writes.

@@ -230,7 +230,8 @@ func (l *Log) release(first, last uint64) (int, error) {
 // error if these segments are not the whole range. A sealed segment gets no new entries, so the result stays valid.
 func (w *flusher) releasable(first, last uint64) (free []*segment, err error) {
 	segs := w.l.segs
-	if len(segs) < 2 || segs[0].seq < first || segs[0].seq > last || last >= segs[len(segs)-1].seq {
+	endsSealed := len(segs) >= 2 && last < segs[len(segs)-1].seq
+	if !endsSealed || segs[0].seq < first || segs[0].seq > last {
 		return nil, ErrNotOldest
 	}
 	for _, s := range segs {
@@ -302,7 +303,8 @@ func (l *Log) reuse(s *segment) {
 		return
 	}
 	f.Close() // close without holding l.mu; errors do not matter, as all writes are synced
-	if stale := s.stale; !l.keepShared(s) {
+	stale := s.stale
+	if !l.keepShared(s) {
 		stale.end = max(stale.end, pageCeil(s.end+tailBytes))
 		l.pool.addReleased(path.Base(s.name), stale)
 	}

@@ -147,8 +147,9 @@ func (l *Log) Restore(copies []Record) error {
 		}
 		c := &copies[i]
 		moves[i] = newMovedEntry(c)
-		fits := c.Index == locs[i].index && c.Term == locs[i].term &&
-			(was.isUnknown() || was.typ == c.Type && was.dataSum == moves[i].dataSum && int(was.size) == len(c.Data))
+		sameEntry := c.Index == locs[i].index && c.Term == locs[i].term
+		sameData := was.typ == c.Type && was.dataSum == moves[i].dataSum && int(was.size) == len(c.Data)
+		fits := sameEntry && (was.isUnknown() || sameData)
 		if !fits && !mutant.AnyCopy.On() {
 			return fmt.Errorf("entry %d of stream %d: %w", c.Index, id, ErrWrongCopy)
 		}

@@ -207,8 +207,9 @@ func (r *salvage) scanDurable(s *segment, limit int64) (sc scanned, err error) {
 			return sc, err
 		}
 		c, valid := h.change(nil, sc.end)
+		isEntry := valid && (h.kind == KindEntry || h.kind == kindMoved)
 		switch end := sc.end + recordBytes(int(h.size)); {
-		case next == sc.end && valid && (h.kind == KindEntry || h.kind == kindMoved) && end <= min(limit, s.size):
+		case next == sc.end && isEntry && end <= min(limit, s.size):
 			sc.records = append(sc.records, scannedRecord{stream: h.stream, change: c, damaged: true})
 			sc.end = end
 		case sc.end >= covered && !mutant.SkipUncovered.On():
@@ -247,7 +248,8 @@ func (r *salvage) apply(i int, sc *scanned) {
 	for ; len(sc.records) > 0 && r.covered.after(point{s.seq, sc.records[0].at.pos()}); sc.records = sc.records[1:] {
 		c := &sc.records[0]
 		st := r.l.streams[c.stream]
-		if st == nil || c.kind != KindEntry && c.kind != kindMoved || c.index < st.first {
+		isEntry := c.kind == KindEntry || c.kind == kindMoved
+		if st == nil || !isEntry || c.index < st.first {
 			continue
 		}
 		if term, ok := st.term(c.index); ok && term == c.term {

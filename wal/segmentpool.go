@@ -117,7 +117,8 @@ func (p *pool) get(reserve bool) (*segment, error) {
 			return nil, p.err
 		}
 		left := p.segments()
-		if p.ready != nil && !p.filling && p.usable(&p.ready.zeros) && left.Grants(reserve) {
+		prepared := p.ready != nil && !p.filling && p.usable(&p.ready.zeros)
+		if prepared && left.Grants(reserve) {
 			s := p.ready
 			p.ready = nil
 			p.kick()
@@ -249,10 +250,12 @@ func (p *pool) run() {
 		if (p.full || noFD) && retry == nil {
 			retry = time.After(diskFullRetry)
 		}
-		if !worked && !noFD && p.erasing.retry > 0 {
-			quiet = time.After(p.erasing.retry)
-		} else if !worked && !noFD && quiet == nil && p.err == nil && p.needsZeros() {
-			quiet = time.After(p.zerosRetry)
+		if !worked && !noFD {
+			if p.erasing.retry > 0 {
+				quiet = time.After(p.erasing.retry)
+			} else if quiet == nil && p.err == nil && p.needsZeros() {
+				quiet = time.After(p.zerosRetry)
+			}
 		}
 		p.mu.Unlock()
 		if worked {

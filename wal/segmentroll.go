@@ -90,7 +90,9 @@ func (w *flusher) rotate(reserve bool) error {
 	}
 	w.seg = w.next[0]
 	w.next = append(w.next[:0], w.next[1:]...)
-	w.pos, w.page, w.onReserve = 0, w.page[:0], w.l.pool.exhausted()
+	w.pos = 0
+	w.page = w.page[:0]
+	w.onReserve = w.l.pool.exhausted()
 	w.sizeArena(w.seg.size)
 	if w.oldest == 0 {
 		w.oldest = w.seg.seq

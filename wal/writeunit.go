@@ -12,7 +12,8 @@ type sectored interface{ SectorBytes() int64 }
 // the file system would add the rest of the block.
 func (w *flusher) writeUnit(end int64) int64 {
 	o := &w.l.opts
-	if o.Buffered || len(w.iov) > 1 || w.overlapped.to > 0 || end > w.seg.written {
+	alreadyWriting := len(w.iov) > 1 || w.overlapped.to > 0
+	if o.Buffered || alreadyWriting || end > w.seg.written {
 		return pageBytes
 	}
 	if math.IsInf(o.Scheduler.Limit(), 1) {

@@ -233,8 +233,11 @@ func (w *flusher) zeroPiece() time.Duration {
 
 // needsZeros reports whether the current segment has unwritten space that should be zero-filled.
 func (w *flusher) needsZeros() bool {
-	return w.seg != nil && w.seg.missing(w.seg.size) > 0 && w.l.opts.Space != SpaceAllocated &&
-		!w.l.largeFrames.Load() && w.l.Err() == nil
+	hasUnwritten := w.seg != nil && w.seg.missing(w.seg.size) > 0
+	if !hasUnwritten || w.l.opts.Space == SpaceAllocated {
+		return false
+	}
+	return !w.l.largeFrames.Load() && w.l.Err() == nil
 }
 
 // admitZeros returns the size of the next piece of zeros for the pool, or 0 after it has set p.zerosRetry. If the log
@@ -258,7 +261,8 @@ func (p *pool) admitZeros() (op iosched.Op, bytes int64) {
 func (p *pool) fill() (worked bool, err error) {
 	p.mu.Lock()
 	at, sp := p.nextUnzeroed()
-	if at == nil || sp == nil && p.wanted && p.usable(at) {
+	awaited := sp == nil && p.wanted // the file is the next segment, and the flusher waits for it
+	if at == nil || awaited && p.usable(at) {
 		p.zerosRetry = burstGapMin
 		p.mu.Unlock()
 		return false, nil
@@ -274,7 +278,8 @@ func (p *pool) fill() (worked bool, err error) {
 	if sp != nil {
 		file, name = sp.file, sp.name
 	} else {
-		file, name, p.filling = p.ready.file, path.Base(p.ready.name), true
+		file, name = p.ready.file, path.Base(p.ready.name)
+		p.filling = true
 	}
 	p.mu.Unlock()
 	before := z.written

@@ -22,8 +22,10 @@ const (
 // the frames count as large, the mean must halve, because even a short spell of zero-filling writes whole segments.
 func (w *flusher) noteFrame(bytes int64) {
 	w.meanFrame += (min(bytes, 4*largeFrameBytes) - w.meanFrame) / recentFrames
-	if large := w.l.largeFrames.Load(); large && w.meanFrame < largeFrameBytes/2 ||
-		!large && w.meanFrame >= largeFrameBytes {
+	large := w.l.largeFrames.Load()
+	becomesSmall := large && w.meanFrame < largeFrameBytes/2
+	becomesLarge := !large && w.meanFrame >= largeFrameBytes
+	if becomesSmall || becomesLarge {
 		w.l.largeFrames.Store(!large)
 		w.l.pool.kick()
 	}

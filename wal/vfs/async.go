@@ -93,8 +93,9 @@ func takeAsyncContext() *asyncContext {
 	if err != nil {
 		// Give up on AIO only if it is unsupported or forbidden. Other errors, such as reaching the limit of contexts
 		// or descriptors, are temporary.
-		if errors.Is(err, unix.ENOSYS) || errors.Is(err, unix.EPERM) || errors.Is(err, unix.EACCES) ||
-			errors.Is(err, os.ErrNoDeadline) {
+		unsupported := errors.Is(err, unix.ENOSYS) || errors.Is(err, os.ErrNoDeadline)
+		forbidden := errors.Is(err, unix.EPERM) || errors.Is(err, unix.EACCES)
+		if unsupported || forbidden {
 			asyncContexts.refused.Store(true)
 			fallback.AsyncIO.Note(err)
 		} else if errors.Is(err, unix.EAGAIN) {

@@ -101,8 +101,9 @@ func (o *osFile) chooseProbe(off int64, candidates ...*cacheProbe) (*cacheProbe,
 
 // isRefusal reports whether the kernel, a filter or the file system does not offer the call that returned err.
 func isRefusal(err error) bool {
-	return errors.Is(err, errors.ErrUnsupported) || err == unix.EPERM || err == unix.EACCES || err == unix.EINVAL ||
-		err == unix.ENODEV
+	unsupported := errors.Is(err, errors.ErrUnsupported) || err == unix.EINVAL || err == unix.ENODEV
+	forbidden := err == unix.EPERM || err == unix.EACCES
+	return unsupported || forbidden
 }
 
 const (

@@ -94,8 +94,11 @@ func (d *OnDisk) ReadAt(p []byte, off int64) (int, error) {
 func mustBeAligned(p []byte, off int64) { mustBeAlignedTo(DirectAlign, p, off) }
 
 func mustBeAlignedTo(unit int, p []byte, off int64) {
-	if len(p) > 0 &&
-		(uintptr(unsafe.Pointer(&p[0]))%uintptr(unit) != 0 || len(p)%unit != 0 || off%int64(unit) != 0) {
+	if len(p) == 0 {
+		return
+	}
+	address := uintptr(unsafe.Pointer(&p[0]))
+	if address%uintptr(unit) != 0 || len(p)%unit != 0 || off%int64(unit) != 0 {
 		panic(fmt.Sprintf("BUG: vfs: direct access to %d bytes at %d is not aligned", len(p), off))
 	}
 }

@@ -16,7 +16,8 @@ const hotBytesMax = 128 << 10
 // a short read pays afterwards.
 func (f *scheduledFile) readHot(p []byte, off int64) (complete bool) {
 	o, ok := f.File.(*osFile)
-	if !ok || len(p) > hotBytesMax || !f.scheduler.Hot(f.class) || o.fileSystem().refusesNoWait.Load() {
+	worthTrying := ok && len(p) <= hotBytesMax && f.scheduler.Hot(f.class)
+	if !worthTrying || o.fileSystem().refusesNoWait.Load() {
 		return false
 	}
 	n, err := unix.Preadv2(o.fd, [][]byte{p}, off, unix.RWF_NOWAIT)

@@ -103,7 +103,8 @@ func (n *memInode) crash(rng *rand.Rand) *memInode {
 	c.pages = make([]*memPage, count)
 	copy(c.pages, n.syncedPages)
 	for _, i := range slices.Sorted(maps.Keys(n.dirty)) { // in a fixed order, like sortedNames
-		if pg := n.tear(i, p, rng); i < count {
+		pg := n.tear(i, p, rng) // draws random numbers even for a page beyond the new size
+		if i < count {
 			c.pages[i] = pg
 		}
 	}

@@ -183,7 +183,8 @@ func (f *scheduledFile) readBatch(reads []DirectRead) (err error) {
 		for ; n < min(len(reads), asyncOpsMax) && bytes+int64(len(reads[n].P)) <= piece; n++ {
 			bytes += int64(len(reads[n].P))
 		}
-		if r := &reads[0]; n == 1 {
+		if n == 1 {
+			r := &reads[0]
 			r.N, r.Err = f.ReadDirect(r.P, r.Off)
 		} else {
 			op := f.begin(reading, bytes, int64(n))

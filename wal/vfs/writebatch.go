@@ -88,9 +88,7 @@ func (o *osFile) EndDirect() error {
 	var first error
 	for _, e := range a.done[:n] {
 		w := &b.writes[e.number]
-		if err := o.finishWrite(w.p, w.off, e.result); first == nil {
-			first = err
-		}
+		first = cmp.Or(first, o.finishWrite(w.p, w.off, e.result))
 		w.p = nil
 	}
 	a.release()
@@ -99,10 +97,12 @@ func (o *osFile) EndDirect() error {
 
 // finishWrite checks the result of an asynchronous write and writes any remainder synchronously.
 func (o *osFile) finishWrite(p []byte, off, result int64) error {
-	switch errno := unix.Errno(max(0, -result)); {
+	errno := unix.Errno(max(0, -result))
+	mayRetry := errno == unix.EINVAL || errno == unix.EINTR || errno == unix.EAGAIN
+	switch {
 	case result == int64(len(p)):
 		return nil
-	case result < 0 && errno != unix.EINVAL && errno != unix.EINTR && errno != unix.EAGAIN:
+	case result < 0 && !mayRetry:
 		return &fs.PathError{Op: "pwrite", Path: o.f.Name(), Err: errno}
 	}
 	done := max(0, result) / DirectAlign * DirectAlign
