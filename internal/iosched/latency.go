@@ -26,7 +26,8 @@ func (l *latency) allowed(transfer time.Duration) time.Duration {
 // note adds a sample. Only an operation that had the disk to itself can raise the estimate. Otherwise a standing queue
 // would soon count as usual.
 func (l *latency) note(d time.Duration, alone bool) {
-	switch d = max(d, 0); {
+	d = max(d, 0)
+	switch {
 	case d <= l.usual:
 		l.usual -= (l.usual - d) / 4
 	case !alone:

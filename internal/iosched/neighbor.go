@@ -93,7 +93,8 @@ func (n *neighbor) judgeTrial(w window) {
 		n.backoff = min(max(holdGrowth*n.backoff, holdMax), trialPauseMax)
 		n.pause = n.backoff
 	}
-	n.elapsed, *r = n.elapsed+r.length, window{}
+	n.elapsed += r.length
+	*r = window{}
 	if !gained || n.elapsed >= holdMax {
 		n.trial = false
 		n.stalled, n.held = 0, 0

@@ -26,15 +26,16 @@ func (s *Scheduler) piece(c Class, a access) int64 {
 }
 
 func (s *Scheduler) pieceBytes(c Class, a access) int64 {
-	// A piece that is shorter than the disk's latency would leave work in order far below any limit.
 	rate := s.limit.rate
-	length := max(pieceTime, s.latencies[Commit][0].usual)
-	least := float64(pieceBytesMin)
 	if a == read {
 		rate = s.limit.withReads()
 	}
+	// A piece that is shorter than the disk's latency would leave work in order far below any limit.
+	length := max(pieceTime, s.latencies[Commit][0].usual)
+	least := float64(pieceBytesMin)
 	if s.neighbor.trial && !c.Idle() {
-		length, least = max(length, transferMax), frameBytesMin
+		length = max(length, transferMax)
+		least = frameBytesMin
 	}
 	return int64(min(max(rate*length.Seconds(), s.opBytes, least), pieceBytesMax)) / pageBytes * pageBytes
 }

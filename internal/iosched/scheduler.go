@@ -107,7 +107,8 @@ func New(stated Limits) *Scheduler {
 	if rate > 0 && stated.OpsPerSecond > 0 {
 		s.opBytes = min(rate/float64(stated.OpsPerSecond), pieceBytesMax)
 	}
-	s.limit, s.windowStart = newLimit(rate), s.now()
+	s.limit = newLimit(rate)
+	s.windowStart = s.now()
 	s.timer = time.AfterFunc(time.Hour, s.onTimer)
 	s.timer.Stop()
 	return s
@@ -185,8 +186,10 @@ func (s *Scheduler) wait(c Class, r request) {
 		s.mu.Unlock()
 		return
 	}
-	q, admitted := &s.queues[c], make(chan struct{})
-	q.waiters, s.waiting = append(q.waiters, waiter{r, now, admitted}), s.waiting+1
+	q := &s.queues[c]
+	admitted := make(chan struct{})
+	q.waiters = append(q.waiters, waiter{r, now, admitted})
+	s.waiting++
 	s.dispatch(now)
 	s.mu.Unlock()
 	<-admitted
@@ -201,13 +204,21 @@ func (s *Scheduler) Prepay(c Class, bytes int64) {
 
 // tryAdmit admits an operation that need not wait.
 func (s *Scheduler) tryAdmit(c Class, r request, now time.Duration) bool {
-	q := &s.queues[c]
-	spare := s.waiting == 0 && s.hasSpare(now) && !s.yields(c, now)
-	if !s.exempt(c, now) && (len(q.waiters) > 0 || now < s.guaranteed(c) && !spare) {
+	if !s.exempt(c, now) && !s.hasTurn(c, now) {
 		return false
 	}
 	s.admit(c, r, now)
 	return true
+}
+
+// hasTurn reports whether a new operation may use spare time of the disk, or the guaranteed share of its class. It
+// never overtakes a waiter of its class, and it gets spare time only if no class has a waiter.
+func (s *Scheduler) hasTurn(c Class, now time.Duration) bool {
+	if len(s.queues[c].waiters) > 0 {
+		return false
+	}
+	spare := s.waiting == 0 && s.hasSpare(now) && !s.yields(c, now)
+	return spare || now >= s.guaranteed(c)
 }
 
 // exempt reports whether a class needs no tokens at present.
@@ -254,7 +265,8 @@ func (s *Scheduler) guaranteed(c Class) time.Duration {
 // share returns the share of the limit that is guaranteed to a class at present.
 func (s *Scheduler) share(c Class) float64 {
 	share := s.neighbor.share(c, s.limit.rate)
-	if behind := s.queues[c].behind; c == Compaction {
+	if c == Compaction {
+		behind := s.queues[c].behind
 		return max(share, behind*behind*compactionShare)
 	}
 	return share
@@ -289,13 +301,14 @@ func (s *Scheduler) admit(c Class, r request, now time.Duration) {
 	bytes, ops := r.bytes, r.ops
 	if c == Commit && r.access != read {
 		paid := min(s.prepaid, bytes)
-		s.prepaid, bytes = s.prepaid-paid, bytes-paid
+		s.prepaid -= paid
+		bytes -= paid
 	}
 	q := &s.queues[c]
 	cost := s.cost(bytes, ops)
-	share := classes[c].share
 	if c == Commit {
-		s.window.commits, s.commits.unspaced = s.window.commits+cost, s.commits.unspaced+cost
+		s.window.commits += cost
+		s.commits.unspaced += cost
 		s.commits.bucket.charge(now, s.diskTime(cost, crowded))
 	}
 	if r.access == read && !c.immediate() {
@@ -312,6 +325,7 @@ func (s *Scheduler) admit(c Class, r request, now time.Duration) {
 	}
 	q.guaranteed = after(q.guaranteed, s.share(c))
 	if s.behind(c) > 0 {
+		share := classes[c].share
 		s.urgent = after(s.urgent, share+s.mostBehind()*(behindShare-share))
 	}
 	q.served = max(q.served, s.turn)
@@ -323,7 +337,8 @@ func (s *Scheduler) admit(c Class, r request, now time.Duration) {
 			s.lastFair = now
 		}
 	}
-	q.stats.Bytes, q.stats.Ops = q.stats.Bytes+bytes, q.stats.Ops+ops
+	q.stats.Bytes += bytes
+	q.stats.Ops += ops
 }
 
 // dispatch admits the waiters whose turn has come, and sets the timer for the next waiter.
@@ -336,7 +351,9 @@ func (s *Scheduler) dispatch(now time.Duration) {
 		}
 		q := &s.queues[c]
 		w := q.waiters[0]
-		q.waiters[0], q.waiters, s.waiting = waiter{}, q.waiters[1:], s.waiting-1
+		q.waiters[0] = waiter{}
+		q.waiters = q.waiters[1:]
+		s.waiting--
 		q.stats.Waited += now - w.since
 		s.admit(c, w.request, now)
 		close(w.admitted)
@@ -371,8 +388,10 @@ func (s *Scheduler) next(now time.Duration) (best Class, ok bool) {
 		case len(q.waiters) == 0:
 		case s.exempt(c, now) || now >= q.guaranteed:
 			return c, true
-		case spare && !s.yields(c, now) && (!ok || c.Idle() == best.Idle() && q.served < s.queues[best].served):
-			best, ok = c, true // the fair classes come first in the order of the loop
+		case spare && !s.yields(c, now):
+			if !ok || s.isLessServed(c, best) {
+				best, ok = c, true
+			}
 		}
 	}
 	if c, due := s.mostUrgent(); due && now >= s.urgent {
@@ -381,15 +400,30 @@ func (s *Scheduler) next(now time.Duration) (best Class, ok bool) {
 	return best, ok
 }
 
+// isLessServed reports whether class c has received less than the other class. Idle work competes only with idle work.
+// The fair classes have the lower numbers, so next finds them first.
+func (s *Scheduler) isLessServed(c, other Class) bool {
+	return c.Idle() == other.Idle() && s.queues[c].served < s.queues[other].served
+}
+
 // mostUrgent returns the waiting class that is furthest behind. Classes that are equally far behind take turns.
 func (s *Scheduler) mostUrgent() (best Class, ok bool) {
 	for c := range Classes {
-		if q, behind := &s.queues[c], s.behind(c); len(q.waiters) > 0 && behind > 0 &&
-			(!ok || behind > s.behind(best) || behind == s.behind(best) && q.served < s.queues[best].served) {
+		urgent := len(s.queues[c].waiters) > 0 && s.behind(c) > 0
+		if urgent && (!ok || s.isMoreUrgent(c, best)) {
 			best, ok = c, true
 		}
 	}
 	return best, ok
+}
+
+// isMoreUrgent reports whether class c is further behind than the other class, or equally far behind and less served.
+func (s *Scheduler) isMoreUrgent(c, other Class) bool {
+	behind, otherBehind := s.behind(c), s.behind(other)
+	if behind == otherBehind {
+		return s.queues[c].served < s.queues[other].served
+	}
+	return behind > otherBehind
 }
 
 // setTimer makes the timer fire when the next waiter can be admitted. The end of an overdue commit calls dispatch.
@@ -426,12 +460,16 @@ func (s *Scheduler) advance(now time.Duration) {
 		return
 	}
 	s.limit.judge(*w)
-	s.neighbor.judge(*w, s.limit.rate, max(s.fairWaited, s.commits.limited) >= s.windowStart)
-	delayed := w.stall >= stallMin && w.commits > 0 || s.commits.spaced >= s.windowStart || s.fairWaiting()
+	heldBack := max(s.fairWaited, s.commits.limited) >= s.windowStart
+	s.neighbor.judge(*w, s.limit.rate, heldBack)
+	commitsStalled := w.stall >= stallMin && w.commits > 0
+	commitsSpaced := s.commits.spaced >= s.windowStart
+	delayed := commitsStalled || commitsSpaced || s.fairWaiting()
 	if s.limit.known() && delayed && !w.mostlyIdle() {
 		s.saturated += w.length
 	}
-	*w, s.windowStart = window{}, now
+	*w = window{}
+	s.windowStart = now
 }
 
 func (s *Scheduler) fairWaiting() bool {

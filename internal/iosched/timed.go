@@ -114,13 +114,24 @@ func (s *Scheduler) startOp(c Class, cost float64, kind int) Op {
 		op.transfer = s.diskTime(cost, l.withReads()/l.rate)
 	}
 	if op.commit {
-		if op.sync && s.commits.whole > op.began || !op.sync && s.limit.known() && op.transfer > s.usualCommit() {
+		if s.keepsCommitWhole(&op) {
 			s.commits.whole = math.MaxInt64
 		}
-		op.admissions, s.commits.admissions = s.commits.admissions, s.admissions
-		s.commits.last, s.commits.deadline = op.began, op.began+op.latency.allowed(op.transfer)
+		op.admissions = s.commits.admissions
+		s.commits.admissions = s.admissions
+		s.commits.last = op.began
+		s.commits.deadline = op.began + op.latency.allowed(op.transfer)
 	}
 	return op
+}
+
+// keepsCommitWhole reports whether other work must wait for the end of a commit's operation; see commits.whole. A write
+// decides that by its transfer time, and a sync continues what its write has begun.
+func (s *Scheduler) keepsCommitWhole(op *Op) bool {
+	if op.sync {
+		return s.commits.whole > op.began
+	}
+	return s.limit.known() && op.transfer > s.usualCommit()
 }
 
 // End reports that the operation is complete.
@@ -139,11 +150,13 @@ func (op Op) End() {
 	}
 	if op.commit {
 		op.latency.note(took-op.transfer, op.admissions == s.admissions)
-		s.commits.last, s.commits.deadline = now, 0
+		s.commits.last = now
+		s.commits.deadline = 0
 		s.window.committing += max(took-op.latency.usual, 0)
-		s.commits.whole = min(s.commits.whole, now+syncGap)
 		if op.sync {
 			s.commits.whole = 0
+		} else {
+			s.commits.whole = min(s.commits.whole, now+syncGap)
 		}
 		s.drain(now, took-op.transfer-op.latency.usual, op.sync)
 	} else {
