@@ -102,10 +102,11 @@ type Filter struct {
 
 // Check returns ErrInvalid if the filter has an unknown code. Such a filter matches nothing.
 func (f *Filter) Check() error {
-	if f.Resource < kmsg.ACLResourceTypeAny || f.Resource > resourceLast ||
-		f.Pattern < kmsg.ACLResourcePatternTypeAny || f.Pattern > prefixed ||
-		f.Operation < kmsg.ACLOperationAny || f.Operation > kmsg.ACLOperationDescribeTokens ||
-		f.Permission < kmsg.ACLPermissionTypeAny || f.Permission > allow {
+	switch {
+	case f.Resource < kmsg.ACLResourceTypeAny || f.Resource > resourceLast,
+		f.Pattern < kmsg.ACLResourcePatternTypeAny || f.Pattern > prefixed,
+		f.Operation < kmsg.ACLOperationAny || f.Operation > kmsg.ACLOperationDescribeTokens,
+		f.Permission < kmsg.ACLPermissionTypeAny || f.Permission > allow:
 		return fmt.Errorf("%w: a filter has an unknown resource type, pattern type, operation or permission type",
 			ErrInvalid)
 	}
@@ -119,15 +120,25 @@ func (f *Filter) Matches(a ACL) bool {
 	switch f.Pattern {
 	case kmsg.ACLResourcePatternTypeAny:
 	case kmsg.ACLResourcePatternTypeMatch:
-		name = name || a.Pattern == literal && a.Name == wildcard ||
-			a.Pattern == prefixed && strings.HasPrefix(*f.Name, a.Name)
+		name = name || patternCovers(&a, *f.Name) // a filter without a name has matched already
 	default:
 		name = name && f.Pattern == a.Pattern
 	}
-	return name && is(f.Principal, a.Principal) && is(f.Host, a.Host) &&
-		(f.Resource == kmsg.ACLResourceTypeAny || f.Resource == a.Resource) &&
-		(f.Operation == kmsg.ACLOperationAny || f.Operation == a.Operation) &&
-		(f.Permission == kmsg.ACLPermissionTypeAny || f.Permission == a.Permission)
+	resource := name && (f.Resource == kmsg.ACLResourceTypeAny || f.Resource == a.Resource)
+	if !resource || !is(f.Principal, a.Principal) || !is(f.Host, a.Host) {
+		return false
+	}
+	operation := f.Operation == kmsg.ACLOperationAny || f.Operation == a.Operation
+	permission := f.Permission == kmsg.ACLPermissionTypeAny || f.Permission == a.Permission
+	return operation && permission
+}
+
+// patternCovers reports whether an ACL applies to a resource name through the wildcard or through a prefix.
+func patternCovers(a *ACL, name string) bool {
+	if a.Pattern == prefixed {
+		return strings.HasPrefix(name, a.Name)
+	}
+	return a.Pattern == literal && a.Name == wildcard
 }
 
 // bounds returns a range of the sorted ACLs that holds all matches. The range excludes its end.
@@ -143,7 +154,9 @@ func (f *Filter) bounds() (from, to ACL) {
 	if f.Principal == nil || f.Pattern == kmsg.ACLResourcePatternTypeAny {
 		return from, ACL{Resource: f.Resource, Name: *f.Name + "\x00"}
 	}
-	from.Pattern, from.Principal, from.Host = f.Pattern, *f.Principal, orZero(f.Host)
+	from.Pattern = f.Pattern
+	from.Principal = *f.Principal
+	from.Host = orZero(f.Host)
 	to = from
 	if f.Host == nil {
 		to.Principal += "\x00"
@@ -156,7 +169,8 @@ func (f *Filter) bounds() (from, to ACL) {
 // Matching yields the ACLs that a filter selects, sorted by resource. A filter for one resource reads no other ACLs.
 func (p *Policy) Matching(f *Filter) iter.Seq[ACL] {
 	return func(yield func(ACL) bool) {
-		if from, to := f.bounds(); p.ACLs.Len() > 0 {
+		from, to := f.bounds()
+		if p.ACLs.Len() > 0 {
 			p.ACLs.tree.AscendRange(&from, &to, func(a *ACL) bool { return !f.Matches(*a) || yield(*a) })
 		}
 	}

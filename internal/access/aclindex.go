@@ -111,8 +111,11 @@ func (p *Policy) reindex(a *ACL, added bool) {
 	host, _ := netip.ParseAddr(a.Host)
 	t, hash, ok := s.target(a.Name, host)
 	user, isUser := strings.CutPrefix(a.Principal, userPrefix)
-	if !ok || !isUser || !added && mutant.KeepRemoved.On() {
+	if !ok || !isUser {
 		return // As in Kafka, a host name matches no client, and neither does a principal of another type.
+	}
+	if !added && mutant.KeepRemoved.On() {
+		return
 	}
 	g := new(orZero(p.grantsOf(user)))
 	g.shapes = slices.Clone(g.shapes)

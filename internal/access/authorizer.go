@@ -27,10 +27,11 @@ const (
 
 // Check returns an error if the mode is unknown.
 func (m Mode) Check() error {
-	if m != "" && m != Off && m != Audit && m != Enforce {
-		return fmt.Errorf("authorization %q: want %s, %s or %s", m, Off, Audit, Enforce)
+	switch m {
+	case "", Off, Audit, Enforce:
+		return nil
 	}
-	return nil
+	return fmt.Errorf("authorization %q: want %s, %s or %s", m, Off, Audit, Enforce)
 }
 
 // Anonymous is the user name of a client that has neither logged in nor presented a certificate.

@@ -140,7 +140,8 @@ func (p *Plan) mix(between func(least, most int) int, nodes int) {
 }
 
 func (t *Topic) keepsAll() bool {
-	return t.Retention == 0 && t.RetentionBytes == 0 && t.KeptBatches == 0 && t.Keys == 0
+	hasRetention := t.Retention != 0 || t.RetentionBytes != 0
+	return !hasRetention && t.KeptBatches == 0 && t.Keys == 0
 }
 
 // configs returns the topic configs.

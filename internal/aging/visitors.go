@@ -234,7 +234,9 @@ func (m *member) joinClassic(ctx context.Context, topic string) error {
 		if err := refusal(&join, joined.ErrorCode, kerr.MemberIDRequired); err != nil {
 			return err
 		}
-		join.MemberID, m.id, m.generation = joined.MemberID, joined.MemberID, joined.Generation
+		join.MemberID = joined.MemberID
+		m.id = joined.MemberID
+		m.generation = joined.Generation
 	}
 	m.leave = func(ctx context.Context) error {
 		req := kmsg.LeaveGroupRequest{Group: m.group, MemberID: m.id}

@@ -27,7 +27,8 @@ type Keys struct{ Access, Secret, Token string }
 // omits the file argument, because a user may have passed a key instead of a path.
 func Find(profile, file string) (Keys, error) {
 	keys := Keys{os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY"), os.Getenv("AWS_SESSION_TOKEN")}
-	if profile == "" && file == "" && keys.Access != "" && keys.Secret != "" {
+	useEnvironment := profile == "" && file == ""
+	if useEnvironment && keys.Access != "" && keys.Secret != "" {
 		return keys, nil
 	}
 	return readProfile(profile, file)
@@ -47,11 +48,12 @@ func readProfile(profile, file string) (Keys, error) {
 	const way = "`aws configure export-credentials --format env` prints the keys of a role or a single sign-on session"
 	text, err := textfile.Read(name)
 	values := section([]byte(text), profile)
+	lacksDefaultProfile := file == "" && profile == "default" && len(values) == 0
 	var at *os.PathError
 	switch {
 	case errors.As(err, &at) && file != "":
 		return Keys{}, fmt.Errorf("cannot read the given AWS credentials file: %w", at.Err)
-	case errors.Is(err, os.ErrNotExist), err == nil && file == "" && profile == "default" && len(values) == 0:
+	case errors.Is(err, os.ErrNotExist), err == nil && lacksDefaultProfile:
 		return Keys{},
 			fmt.Errorf("%w: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or write %s; %s", ErrNoKeys, name, way)
 	case err != nil:
@@ -70,10 +72,11 @@ func section(text []byte, name string) map[string]string {
 	values, in := map[string]string{}, false
 	for lines := bufio.NewScanner(bytes.NewReader(text)); lines.Scan(); {
 		line := strings.TrimSpace(lines.Text())
+		isComment := strings.HasPrefix(line, "#") || strings.HasPrefix(line, ";")
 		if head, ok := strings.CutPrefix(line, "["); ok {
 			head, _, _ = strings.Cut(head, "]")
 			in = strings.TrimSpace(head) == name
-		} else if k, v, ok := strings.Cut(line, "="); ok && in && line[0] != '#' && line[0] != ';' {
+		} else if k, v, ok := strings.Cut(line, "="); ok && in && !isComment {
 			values[strings.ToLower(strings.TrimSpace(k))] = strings.TrimSpace(v)
 		}
 	}

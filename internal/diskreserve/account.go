@@ -35,7 +35,9 @@ type Account struct {
 // NoteFull begins a pass of the worker on a full disk. It takes the result of Plan.SpareBytes, and the size of the
 // held-back segments.
 func (a *Account) NoteFull(spare, held int64, now time.Time) {
-	a.spare, a.held, a.fullSince = spare, held, cmp.Or(a.fullSince, now)
+	a.spare = spare
+	a.held = held
+	a.fullSince = cmp.Or(a.fullSince, now)
 	a.fullFor = now.Sub(a.fullSince)
 }
 

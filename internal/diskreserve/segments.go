@@ -19,7 +19,8 @@ func (s Segments) Exhausted() bool { return s.NoSpace && s.Usable == 0 }
 // Grants reports whether an append may take a segment now. An append that may use the reserves gets them only on a full
 // disk, or such appends could spend the reserves before the node refuses any record.
 func (s Segments) Grants(usesReserves bool) bool {
-	return s.Unreserved() > 0 || usesReserves && s.NoSpace && s.Usable > 0
+	grantsReserve := usesReserves && s.NoSpace && s.Usable > 0
+	return s.Unreserved() > 0 || grantsReserve
 }
 
 // Refuses reports whether an append must fail, because waiting for a segment would not help.

@@ -110,7 +110,8 @@ func (n *Network) allocate(ip netip.Addr) (addr netip.AddrPort) {
 
 func (n *Network) inUse(addr netip.AddrPort) bool {
 	for used := range n.listeners {
-		if used == addr || used.Port() == addr.Port() && (used.Addr().IsUnspecified() || addr.Addr().IsUnspecified()) {
+		anyHost := used.Addr().IsUnspecified() || addr.Addr().IsUnspecified()
+		if used == addr || anyHost && used.Port() == addr.Port() {
 			return true
 		}
 	}

@@ -93,7 +93,8 @@ func (w *wire) schedule() {
 	} else if due.After(time.Now()) {
 		return
 	}
-	if wait := max(0, time.Until(due)); w.timer == nil {
+	wait := max(0, time.Until(due))
+	if w.timer == nil {
 		w.timer = time.AfterFunc(wait, w.deliver)
 	} else {
 		w.timer.Reset(wait)

@@ -203,8 +203,8 @@ func Up(ctx context.Context, cmd *exec.Cmd, addresses any) (*Process, error) {
 			Bootstrap string
 			Nodes     []any
 		}
-		if json.Unmarshal([]byte(line), &head) == nil && head.Bootstrap != "" && len(head.Nodes) > 0 &&
-			json.Unmarshal([]byte(line), addresses) == nil {
+		listsNodes := json.Unmarshal([]byte(line), &head) == nil && head.Bootstrap != "" && len(head.Nodes) > 0
+		if listsNodes && json.Unmarshal([]byte(line), addresses) == nil {
 			return p, nil
 		}
 		err = fmt.Errorf("%w the broker: expected the listen addresses on stdout, got %.80q", ErrStart, line)

@@ -24,7 +24,8 @@ type user struct{ uid, gid int }
 func caller() (u user, ok bool) {
 	uid, uidErr := strconv.Atoi(os.Getenv("SUDO_UID"))
 	gid, gidErr := strconv.Atoi(os.Getenv("SUDO_GID"))
-	return user{uid, gid}, uidErr == nil && gidErr == nil && uid > 0 && os.Geteuid() == 0
+	parsed := uidErr == nil && gidErr == nil
+	return user{uid, gid}, parsed && uid > 0 && os.Geteuid() == 0
 }
 
 // Active reports whether another user has started this process as root with sudo.
@@ -92,7 +93,8 @@ func (u user) receiveFile(root *os.Root, name string) error {
 		return unlessMissing(err)
 	}
 	st := info.Sys().(*syscall.Stat_t)
-	if st.Uid != 0 || info.ModTime().Before(started) || st.Nlink > 1 && !info.IsDir() {
+	hardLinked := st.Nlink > 1 && !info.IsDir()
+	if st.Uid != 0 || info.ModTime().Before(started) || hardLinked {
 		return nil
 	}
 	return unlessMissing(root.Lchown(name, u.uid, u.gid))

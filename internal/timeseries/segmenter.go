@@ -141,13 +141,11 @@ func (g *segmenter) contrast(a, b segment, e noise) float64 {
 func (g *segmenter) prune(list []segment) []segment {
 	for len(list) > 1 {
 		e := g.noise(list)
-		first := 0
-		last := 0
+		first, last := 0, 0
 		weakest := 1.0
 		for i := 1; i < len(list); i++ {
 			if c := g.contrast(list[i-1], list[i], e); c < weakest {
-				first = i - 1
-				last = i
+				first, last = i-1, i
 				weakest = c
 			}
 		}
@@ -169,8 +167,7 @@ func (g *segmenter) findDip(list []segment, e noise) (first, last int) {
 	for i := range list {
 		for j := i + 2; j < len(list) && list[j].from-list[i].to < shortest; j++ {
 			if g.contrast(list[i], list[j], e) < 1 {
-				first = i
-				last = j
+				first, last = i, j
 				shortest = list[j].from - list[i].to
 			}
 		}

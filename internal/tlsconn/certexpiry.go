@@ -94,8 +94,9 @@ func validAt(c *x509.Certificate, now time.Time) bool {
 func withoutRenewed(cas []*x509.Certificate, now time.Time) []*x509.Certificate {
 	return slices.DeleteFunc(slices.Clone(cas), func(old *x509.Certificate) bool {
 		return slices.ContainsFunc(cas, func(c *x509.Certificate) bool {
-			return bytes.Equal(c.RawSubject, old.RawSubject) && validAt(c, now) && c.NotAfter.After(old.NotAfter) &&
+			sameCA := bytes.Equal(c.RawSubject, old.RawSubject) &&
 				bytes.Equal(c.RawSubjectPublicKeyInfo, old.RawSubjectPublicKeyInfo)
+			return sameCA && validAt(c, now) && c.NotAfter.After(old.NotAfter)
 		})
 	})
 }
