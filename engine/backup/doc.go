@@ -15,7 +15,11 @@
 // Objects are immutable. An object's name encodes all of its metadata, including its checksum (see Object). A listing
 // of names therefore describes the contents of a Place, and one backup cannot damage the objects that another backup
 // relies on. A later backup reuses each object whose records are still in the cluster, and adds the new records. It
-// reads each object before it reuses the object, and replaces a damaged object with the original bytes (repair.go).
+// reads each object before it reuses the object, and replaces a damaged object with the original bytes (repair.go). It
+// replaces a damaged or unreadable manifest with its copy, and the other way round.
+//
+// An S3 request that stalls for a minute is tried once more, and an endpoint that has never answered fails after about
+// 10 s.
 //
 // # Compaction and transactions
 //
@@ -24,6 +28,20 @@
 // object has placeholders, format 2 if there are only gaps, and otherwise format 1. A restore widens the batch after
 // each gap, because a partition's batches must be consecutive, and fills a gap of more than two billion offsets with
 // empty batches. backuppartition.go has the rules that keep a backup correct while compaction runs.
+//
+// The copy of a partition starts again if compaction has removed a copied record, and the copy has taken more than half
+// of delete.retention.ms or has come from several brokers. The backup fails after four attempts.
+//
+// # Missing permissions
+//
+// Without Describe on the cluster, the warning names only the hidden topics and groups that the previous backup knew.
+// Without Describe on __consumer_offsets, a backup can miss a new group whose coordinator fails over during the
+// listing.
+//
+// # During a restore
+//
+// A topic with the config restore.source is not compacted, and ListOffsets returns the offset reached so far. If a tool
+// copies that config to a new topic, the broker leaves it out.
 //
 // # Goroutines
 //

@@ -29,6 +29,12 @@
 // Each shard owns three goroutines. One handles session and rebalance deadlines, one delivers the results of appends,
 // and one expires offsets and compacts the log. Close waits for them.
 //
+// # Budgets
+//
+// One node may have to take over all shards. A node that leads a third of the topic therefore refuses new groups at a
+// third of its Budget. Existing groups and transactions may use a quarter of the Budget beyond that, and existing
+// members a half.
+//
 // # Invariants
 //
 //   - One mutex guards all groups of a shard. It is never held during I/O or a wait.

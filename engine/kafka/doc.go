@@ -33,6 +33,10 @@
 // permissions.go names the permission of each API, and quota_throttle.go applies quotas. Package access makes the
 // decisions.
 //
+// A changed ACL holds for each next request and for waiting fetches. A fetch session may learn of the error for an idle
+// partition only when its wait expires. If a client is more than 10 s over its quota, its fetches return no records,
+// and the first Produce request of a new connection waits.
+//
 // # Invariants
 //
 //   - A request has no effect on a resource, and reveals nothing about it, unless the client has the permission.
@@ -49,7 +53,9 @@
 //
 // A batch counts against the limits for as long as it is in memory, even after its client has disconnected. All clients
 // share the limits, but no slow partition, topic or peer can use them up (produce_accounts.go), and neither can the
-// slow consumers (fetch_budget.go).
+// slow consumers (fetch_budget.go). The server closes a connection whose request has waited for room for its whole
+// timeout (at least 30 s, and never with acks=0), or whose place a new client needs. It logs each cause of closed
+// connections at most once in 10 s. A consumer gets no fetch session while the budget for sessions is used up.
 //
 // # Adding an API
 //

@@ -13,5 +13,8 @@
 //     leader counts of any two nodes differ by at most one.
 //  4. Each replica goes to the remaining candidate with the fewest replicas.
 //
+// Balance copies as few replicas as possible, or a few more if replicas times nodes is in the millions. Planning for
+// 100 nodes and 100,000 partitions takes under a second (go test -bench Balance ./engine/placement).
+//
 // Read next: metadata.CreateTopic, which stores the result.
 package placement

@@ -129,6 +129,10 @@
 // bound excludes segments whose live bytes are still decreasing through retention. If all dead space nears the node's
 // bound, Collect stops waiting, and the caller slows the producers (pressure.go).
 //
+// In a broker, Collect waits up to a minute for retention to finish with a segment, and the WAL has 3 s to reuse an
+// empty segment before the file is deleted. A merge begins when 64 segments are each less than an eighth full, unless
+// space is short. Sort skips a segment whose runs of adjacent batches average at least wal.shared_batch_bytes.
+//
 // # Rewriting an index
 //
 // An index only grows, so one mechanism (rewrite.go) writes a new index for all changes that free space within a file:

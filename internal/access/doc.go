@@ -9,6 +9,10 @@
 //   - Guard.Rights tells what an Identity may do (authorizer.go, aclindex.go).
 //   - Guard.Throttle counts a client's bytes against its quota (throttletime.go).
 //
+// As in Kafka, a certificate's subject spells attributes other than CN, OU, O, L, ST, C, STREET, DC and UID as an OID.
+// If Go spells the subject differently, the client has both names. Only the first principal rule that matches either
+// spelling applies, but a later DEFAULT still applies to the other spelling.
+//
 // # Invariants
 //
 //   - A Policy holds no password. It holds only the SCRAM keys that verify a password.

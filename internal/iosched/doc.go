@@ -14,8 +14,10 @@
 //     are well behind. Their syncs delay commits more than their bytes suggest.
 //
 // Each waiting class also has a guaranteed share of the limit, for which it needs no tokens, so an overload starves no
-// class. Classes that are behind get up to half of the disk together (see Scheduler.SetBehind), and compaction
-// gets more.
+// class (class.go). Classes that are behind get up to half of the disk together (see Scheduler.SetBehind). Reclaiming
+// and checkpoints are behind during a long erasure, or if the WAL, the dead space or the segments to merge keep
+// growing. Compaction gets up to twice the limit if superseded and uncleaned records exceed the live records or
+// threaten to fill the disk.
 //
 // Callers divide their I/O into pieces of 2 ms, or of the disk's latency (see Scheduler.Piece). That bounds the work
 // that a commit finds in front of it. Reads into the page cache run ahead by at most eight pieces (see
@@ -26,7 +28,10 @@
 // a queue in front of it.
 //
 // If commits take most of a known limit, idle work stops. The WAL then spaces its commits, as it does while a fair
-// class waits for tokens (see Scheduler.Spacing). It also limits its frames (see Scheduler.FrameBytes).
+// class waits for tokens (see Scheduler.Spacing), because each commit also writes a partial page or sector. A commit
+// waits for up to 20 ms, or up to 250 ms while the class Reclaim is behind. The WAL also limits its frames (see
+// Scheduler.FrameBytes). With these limits, up to seven overloaded partitions fill the WAL's queue with only 200 ms of
+// work. More partitions, or a leader with a faster disk, can fill the queue with half a segment.
 //
 // # Learning the limit
 //
@@ -48,7 +53,7 @@
 // time.
 //
 // A stated limit is the starting point and the ceiling of this process. A value that is too high is cut like any other
-// rate, and a value that is far too low is ignored once the disk has disproved it.
+// rate, and a value that is three times too low is ignored once the disk has disproved it.
 //
 // # Other users of the disk
 //

@@ -11,7 +11,11 @@
 //  3. Package diagnosis compares the reports with the metadata, lists the problems, and renders the status page.
 //
 // The server starts before the node's other components, so that operators can watch a slow startup. The caller calls
-// Listen first, Attach once all components are open, and Close before it closes any component.
+// Listen first, Attach once all components are open, and Close before it closes any component. A request's headers
+// and its body may have 64 KiB each.
+//
+// In the metrics, a group's name is quoted if it has control characters, quotes or backslashes, and is shortened from
+// about 200 bytes.
 //
 // # Invariants
 //

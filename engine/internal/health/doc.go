@@ -15,6 +15,9 @@
 // A report travels in the heartbeat that package multiraft sends to each node every 200 ms, so an idle node sends no
 // further message. An older dyno ignores reports and sends none. It is then known only to be reachable or not.
 //
+// A node that is cut off, or a follower that is out of sync, sends a consumer at the end of its log back to the leader.
+// A node that is cut off also closes a connection that keeps asking for leaders or coordinators.
+//
 // # Invariants
 //
 //   - The view decides nothing that safety depends on. A wrong view costs only time.

@@ -13,6 +13,9 @@
 // Outside the rounds, controlledshutdown.go drains a node, readiness.go decides when a restarted node is ready, and
 // fullpeers.go finds the other nodes whose disks are full.
 //
+// A stall ends a node's leaderships after 5 s. That takes 12 s with a hung Raft worker, and 18 s with a hung
+// controller.
+//
 // # Invariants
 //
 //   - Produce and fetch use the leader's own view of the in-sync replicas. No client waits until this view is committed

@@ -24,6 +24,12 @@
 //  5. The controller removes the node from the metadata group (package leadership) and records NodeRemoved.
 //  6. The node learns of its removal and stops (register.go).
 //
+// Nodes tell each other every 200 ms how far they have synced, and store that position every 5 s and when they stop. A
+// starting node asks for its position before it votes. If it was rolled back and keeps its replicas, they vote only for
+// the most up-to-date replica until they have caught up, and not at all if another replica did not answer. If a
+// rollback went unnoticed, a returning replica that knows lost records to be committed reports a conflict, unless the
+// replica was moved away or the leader has deleted that part of the log.
+//
 // # Invariants
 //
 //   - A node that has lost its WAL never takes part under its old replica ids. It has forgotten its votes and its

@@ -12,7 +12,9 @@
 //     It is closed unless both ends belong to one cluster and the dialled node has answered (gate.go). The next attempt
 //     looks up the host name again, but does not depend on a quick answer (resolver.go).
 //   - An older dyno knows no greetings. A connection without one is allowed only below metadata.LevelIdentity.
-//   - A node with an empty directory talks to at most one existing cluster (adoption.go).
+//   - A node with an empty directory talks to at most one existing cluster (adoption.go). It joins the cluster that
+//     answers at its peers' addresses, and waits if two clusters answer. If no such address has presented an identity
+//     for a minute, a node that rejoins on a new disk joins the first cluster with its id that connects to it.
 //   - A connection closes after 5 s without an acknowledgement, even if it is idle (network.go), and at once if its
 //     peer has restarted (dialled.go).
 //   - Raft's connections close before gossip announces that the node leaves.

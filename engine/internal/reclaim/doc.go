@@ -9,6 +9,15 @@
 // several workers. The deterministic simulation and the benchmark that counts operations can therefore run the same
 // code as a broker. In a broker, a Loop runs the rounds of the Offloader on its own goroutine.
 //
+// # When data moves
+//
+// The Offloader starts at three quarters of the WAL's budget, or at half of the memory for the WAL's entries. It copies
+// a segment's batches instead of sharing the segment if the disk has room for fewer than 16 segments.
+//
+// Retention deletes whole files of a partition. It also expires the first part of a file if the partition exceeds
+// retention.bytes by a quarter (at least 256 KiB), or if a disk is nearly full. The expired part is freed once it is an
+// eighth of the partition's other files, or at once if the disk is nearly full.
+//
 // # The memory of the WAL's entries
 //
 // Each entry in the WAL takes memory in the WAL's index and in its partition's hot index, and time during a start. The
@@ -16,10 +25,36 @@
 // too many entries. If a node starts with more entries than the budget allows, Replay offloads them while the replicas
 // open.
 //
+// # When a round of compaction is due
+//
+// Every 3 s, the Cleaner asks partition.Partition.RoundDue, which applies the topic's configs. The node adds two rules:
+//
+//   - Uncleaned records and known superseded records have reached 55 % of the live records, apart from recent records
+//     and some room in the WAL. A min.cleanable.dirty.ratio above 0.5 raises that share (cleanerbound.go).
+//   - Uncleaned records take a quarter of the disk space that live records do not need (cleanerpressure.go).
+//
+// A node works on up to eight partitions in turn. Their rounds share the memory for keys, and keys that do not fit wait
+// for the next round. A round is abandoned if compaction is turned off, or if min.compaction.lag.ms or
+// delete.retention.ms is raised.
+//
+// A round spares recent records. A record is recent for 5 minutes after its arrival, the end of its transaction or a
+// restart of the node, whichever is last. That time ends early when segment.ms or half of max.compaction.lag.ms has
+// passed, or when the later records have reached segment.bytes or the partition's fair share of the leader's allowance
+// (allowance.go). The allowance is a tenth of the live records, plus the partitions' part of 3/16 of the WAL's budget.
+// It is at most an eighth of the disk space that live records and the WAL's budget leave, but at least one segment.
+//
+// A tombstone is dated by the cluster's clock, or by the later of two medians if the nodes' clocks disagree. A later
+// timestamp of its batch moves that date by up to an hour. A date in the future keeps the tombstone longer, even after
+// the clock has been corrected.
+//
+// The bound of 2.5 times the live records rests on slowing the producers (cleanerthrottle.go). A connection pauses for
+// at most 4 s per request, so very many producers can exceed the bound. So can live records of less than 16 segments or
+// 16 MB, by a few segments or 3 MB.
+//
 // # What a round of compaction rewrites
 //
-// docs/compaction.md says when a round is due. A round maps the keys of the uncleaned records, and then checks the
-// partition from its start in steps of at most 32 MiB. A step rewrites a piece of 512 KiB in these cases:
+// A round maps the keys of the uncleaned records, and then checks the partition from its start in steps of at most
+// 32 MiB. A step rewrites a piece of 512 KiB in these cases:
 //
 //   - Superseded records (garbage) make up min.cleanable.dirty.ratio of the piece. A lack of disk space lowers that
 //     share, down to 2 %. So does garbage that would exceed the bound in cleanerbound.go.

@@ -9,10 +9,18 @@
 //	an index, or a missing file        the files are rebuilt (rebuild.go)              runs, unless it is starting
 //	the metadata's log or snapshot     entries or a snapshot are fetched (metadata.go) runs, unless it is starting
 //
-// The scrub reads the WAL and unsorted segments in the order of their files. A pass that resumes after a restart reads
-// the WAL replica by replica.
+// A rebuild ends with a restart of the replica. The scrub reads the entries that exist at the start of its pass, and
+// bypasses the page cache. It reads the WAL and unsorted segments in the order of their files. A pass that resumes
+// after a restart reads the WAL replica by replica.
 //
-// An obsolete entry of which no good copy exists is removed from the log instead (obsolete.go).
+// An obsolete entry of which no good copy exists is removed from the log instead (obsolete.go), and is not listed as
+// lost. A disk that refuses to read the only copy of an entry gets a minute to recover. A replica cannot start if every
+// replica has lost an entry's header, its part of the index, the index's last checkpoint, or a marker or compacted
+// piece in the WAL.
+//
+// The node saves the WAL's catalog every 5 s and when it stops. The WAL is lost if a record header after the catalog's
+// position is damaged, if the end of the WAL or its file FORMAT is damaged or missing, or if the WAL and both copies of
+// the catalog are damaged; see "Damage" in package wal.
 //
 // A copy comes from any node that has a replica, whether that replica leads, follows or is closed (servecopies.go,
 // fetchcopies.go). Repair therefore needs no leader, and replicas that are all damaged in different places repair each
