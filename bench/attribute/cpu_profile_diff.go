@@ -250,7 +250,9 @@ func (a *attributor) reportCumulative(rising []*function, q [2]map[int]float64) 
 			continue
 		}
 		out := a.describe(f, within)
-		out.Deep, out.Rose, out.Q = true, a.change(both, both.rise()), q[1][f.id]
+		out.Deep = true
+		out.Rose = a.change(both, both.rise())
+		out.Q = q[1][f.id]
 		a.add(out, f)
 	}
 }

@@ -61,7 +61,11 @@ func (a *attributor) shifts(rising []*function) []*cluster {
 // The function with the largest decrease comes first.
 func (a *attributor) cheaperNeighbours(f *function) (list []*function) {
 	for id, g := range a.functions {
-		if id == f.id || !f.callers[id] && !f.callees[id] && !a.replaced(g, f) {
+		if id == f.id {
+			continue
+		}
+		isNeighbour := f.callers[id] || f.callees[id] || a.replaced(g, f)
+		if !isNeighbour {
 			continue
 		}
 		if stats.SignFlip(minus(g.flat[0], g.flat[1]), a.seed) <= neighbourP {

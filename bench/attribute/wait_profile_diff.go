@@ -244,7 +244,8 @@ func (t *waitTable) longer(seed uint64) []Wait {
 		at := tested[i]
 		time := t.sites[at].time
 		w := Wait{Function: at.function, Kind: at.kind, Base: time[0].mean(), Head: time[1].mean(), Q: q}
-		if q > FalseDiscoveries || w.growth() < growthMin || at.kind.passive() && w.growth() < passiveGrowthMin {
+		grewTooLittle := w.growth() < growthMin || at.kind.passive() && w.growth() < passiveGrowthMin
+		if q > FalseDiscoveries || grewTooLittle {
 			continue
 		}
 		if callers := sortedParts(t.sites[at].callers); len(callers) > 0 && callers[0].More > 0 {
@@ -279,8 +280,12 @@ func (t *waitTable) doubt(at site, all []site) string {
 		return "a new goroutine, which may be idle"
 	}
 	for _, other := range all {
-		if old := t.sites[other]; other.kind == at.kind && old.time[1].mean() == 0 && (newRoot || runsIn(old.roots)) &&
-			w.time[1].mean() < passiveGrowthMin*old.time[0].mean() {
+		if other.kind != at.kind {
+			continue
+		}
+		old := t.sites[other]
+		vanishedHere := old.time[1].mean() == 0 && (newRoot || runsIn(old.roots))
+		if vanishedHere && w.time[1].mean() < passiveGrowthMin*old.time[0].mean() {
 			return "may only have moved from " + other.function
 		}
 	}

@@ -87,19 +87,23 @@ type bisection struct {
 }
 
 func newBisection(ctx context.Context, opt *lab.Options, cfg *Config) (_ *bisection, err error) {
-	cfg.Repo, cfg.Head, cfg.pkg = cmp.Or(cfg.Repo, "."), cmp.Or(cfg.Head, "HEAD"), cmp.Or(cfg.pkg, "./cmd/dyno")
+	cfg.Repo = cmp.Or(cfg.Repo, ".")
+	cfg.Head = cmp.Or(cfg.Head, "HEAD")
+	cfg.pkg = cmp.Or(cfg.pkg, "./cmd/dyno")
 	cfg.setBlocks()
 	opt.SetDefaults()
 	if err := cfg.requireTime(opt); err != nil {
 		return nil, err
 	}
+	knownCheck := cfg.Lane == byCounters || cfg.Lane == byTime || cfg.Lane == byLatency
+	checksLatency := cfg.Lane == byLatency || simtime.HasMetric(cfg.Metric)
 	switch {
 	case cfg.Base == "":
 		return nil, fmt.Errorf("%w: no base commit: name a commit that was good with --base REV", process.ErrUsage)
-	case cfg.Lane != "" && cfg.Lane != byCounters && cfg.Lane != byTime && cfg.Lane != byLatency:
+	case cfg.Lane != "" && !knownCheck:
 		return nil, fmt.Errorf("%w: unknown check %q: want %s (counters), %s or %s (time)", process.ErrUsage, cfg.Lane,
 			byCounters, byLatency, byTime)
-	case (cfg.Lane == byLatency || simtime.HasMetric(cfg.Metric)) && (cfg.Project != "" || cfg.Config != ""):
+	case checksLatency && (cfg.Project != "" || cfg.Config != ""):
 		return nil, fmt.Errorf("%w: the latency check runs only dyno itself, and takes no --config", process.ErrUsage)
 	case cfg.Blocks<<effortMax > stats.FlipsMax || cfg.Blocks < 0:
 		return nil, fmt.Errorf(

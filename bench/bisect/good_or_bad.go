@@ -44,8 +44,11 @@ func judgeByTime(ctx context.Context, b *bisection, c build.Commit, metric strin
 // Another broker or a scenario is noisier than dyno's own benchmarks, and may never be measured precisely enough for a
 // PASS.
 func goodIfRuledOut(j Judged, v *conclusion.Verdict, loss float64) Judged {
-	if f, by, ok := v.Found(j.Metric); ok && j.Answer == Unclear && f.Upper < loss/2 &&
-		v.Decision.Tails.Text(gate.Inconclusive) == "" {
+	f, by, ok := v.Found(j.Metric)
+	if !ok || j.Answer != Unclear {
+		return j
+	}
+	if f.Upper < loss/2 && v.Decision.Tails.Text(gate.Inconclusive) == "" {
 		j.Answer = Good
 		j.Text = fmt.Sprintf("%s; at worst %s", v.ChangeText(j.Metric), conclusion.LimitText(by, f.Upper))
 	}
@@ -205,8 +208,8 @@ func (b *bisection) withBinary(ctx context.Context, c build.Commit, use func(pat
 	if err = tree.Link(ctx, 0, path); err == nil {
 		err = use(path)
 	}
-	if c.Hash != b.base.Hash &&
-		(errors.Is(err, build.ErrBuild) || errors.Is(err, counters.ErrReplay) || errors.Is(err, counters.ErrSet)) {
+	broken := errors.Is(err, build.ErrBuild) || errors.Is(err, counters.ErrReplay) || errors.Is(err, counters.ErrSet)
+	if broken && c.Hash != b.base.Hash {
 		err = &benchmark.BadHead{Err: err}
 	}
 	return err

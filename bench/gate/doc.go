@@ -60,6 +60,13 @@
 // needs a test that counts a start as one observation, and the error rates of such a rule are simulated rather than
 // exact.
 //
+// The tests on single blocks judge the typical block, so a PASS must also bound the total of all runs. The total of a
+// p50 counts each run as at most twice the median. The total of a p99 ignores the slowest run, and is so noisy that
+// only its estimate must be within the bound.
+//
+// With --long and --micro, the verdict comes from an exact randomization test on all blocks. The number of blocks
+// depends only on the noise, and the progress output does not reveal which commit is faster so far.
+//
 // Noise never causes a PASS. If a metric is too noisy to rule out a regression, the verdict is INCONCLUSIVE.
 //
 // An invalid run is counted against its commit, and the block is retried. Otherwise the head commit could pass because
@@ -71,6 +78,8 @@
 // responsible for a FAIL are found with additional blocks (bench/attribute).
 //
 // # Limitations
+//
+// A regression of exactly Metric.Effect is found in at most half of the comparisons.
 //
 // A series of regressions passes the gate if each regression is smaller than Metric.Effect. stats.Changes detects such
 // a series in the history of results. A cost can also pass if it is so rare that it hardly occurs in the measured

@@ -177,7 +177,8 @@ func (c *checker) checkStage(s *stageAttempts, name string, blocks []Block,
 		if err != nil {
 			return fmt.Errorf("%s %d: %w", name, b.Number+1, err)
 		}
-		switch s.begun = next + 1; {
+		s.begun = next + 1
+		switch {
 		case b.Redo == "":
 			s.accepted, discarded = append(s.accepted, b), 0
 			continue
@@ -191,7 +192,9 @@ func (c *checker) checkStage(s *stageAttempts, name string, blocks []Block,
 
 // checkRuns validates the runs of one attempt at a block.
 func (c *checker) checkRuns(b *Block, of programOwner) error {
-	if n := len(b.Runs); n > len(b.Order) || n < len(b.Order) && !b.Cut && (n > 0 || b.Redo == "") {
+	n := len(b.Runs)
+	mayLackRuns := b.Cut || n == 0 && b.Redo != ""
+	if n > len(b.Order) || n < len(b.Order) && !mayLackRuns {
 		return fmt.Errorf("got %d runs, want %d", n, len(b.Order))
 	}
 	began, invalid := int64(math.MinInt64), false
@@ -218,13 +221,17 @@ func (c *checker) checkRuns(b *Block, of programOwner) error {
 		began, invalid = r.At, invalid || r.Invalid != ""
 		c.programs[r.Program], c.dirs[r.Dir] = of, true
 		for _, m := range c.rule.Metrics {
-			if v, ok := r.Values[m.Name]; r.Invalid == "" && !positive(v) && (ok || !c.rule.narrowed(b.Number)) {
+			v, ok := r.Values[m.Name]
+			omitted := !ok && c.rule.narrowed(b.Number)
+			if r.Invalid == "" && !omitted && !positive(v) {
 				return fmt.Errorf("run %d: value %v of metric %s is missing or not positive (present=%v)", i+1, v,
 					m.Name, ok)
 			}
 		}
 	}
-	if b.Redo == "" && (invalid || b.Discarded || b.Cut) || b.Discarded && !invalid {
+	mustBeRejected := invalid || b.Discarded || b.Cut
+	discardedWithoutCause := b.Discarded && !invalid
+	if mustBeRejected && b.Redo == "" || discardedWithoutCause {
 		return fmt.Errorf("rejection reason %q is inconsistent with the attempt (has an invalid run: %v)", b.Redo,
 			invalid)
 	}

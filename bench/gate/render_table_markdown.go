@@ -54,7 +54,8 @@ const listedRowsMax = 200
 
 // folded reports whether a row is left out of the main table.
 func (r *Report) folded(x *Row) bool {
-	return x.Still() || len(r.Rows) > listedRowsMax && x.Verdict == Pass && x.Note == ""
+	plainPass := x.Verdict == Pass && x.Note == ""
+	return x.Still() || plainPass && len(r.Rows) > listedRowsMax
 }
 
 func (r *Report) describeFolded(count int) string {
@@ -205,10 +206,11 @@ func formatNumber(v float64) string {
 // change formats the relative change. For a noisy metric it formats only the interval, because an estimate from paired
 // runs differs from the ratio of the two values beside it.
 func (r *Row) change() string {
+	hasBothValues := r.Base != nil && r.Head != nil
 	switch {
 	case r.Interval != nil && r.Interval[0] < r.Interval[1]:
 		return fmt.Sprintf("%+.1f to %+.1f %%", r.Interval[0]*100, r.Interval[1]*100)
-	case r.Change == nil && r.Base != nil && r.Head != nil && *r.Head > 0:
+	case r.Change == nil && hasBothValues && *r.Head > 0:
 		return "from zero"
 	case r.Change == nil:
 		return "-"

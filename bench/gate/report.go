@@ -68,5 +68,6 @@ const unchangedMax = 0.0005
 
 // Still reports whether the row's metric passed without a note and without a noticeable change.
 func (r *Row) Still() bool {
-	return r.Verdict == Pass && r.Note == "" && (r.Change == nil || math.Abs(*r.Change) < unchangedMax)
+	unchanged := r.Change == nil || math.Abs(*r.Change) < unchangedMax
+	return r.Verdict == Pass && r.Note == "" && unchanged
 }

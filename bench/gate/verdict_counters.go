@@ -86,8 +86,9 @@ func Baseline(was, now *counters.Set) *counters.Set {
 	for i := range out.Counters {
 		c := &out.Counters[i]
 		m, _ := c.Metric()
-		if old := was.Find(c.Name); same && old != nil && old.Records == c.Records && old.Count < c.Count &&
-			!exceeds(m, old, c) {
+		old := was.Find(c.Name)
+		sameWork := same && old != nil && old.Records == c.Records
+		if sameWork && old.Count < c.Count && !exceeds(m, old, c) {
 			c.Count = old.Count
 		}
 	}

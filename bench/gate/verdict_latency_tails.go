@@ -95,11 +95,14 @@ type Tail struct {
 
 // Text states the findings that have the given verdict, or all findings if the verdict is empty.
 func (t *Tails) Text(v Verdict) string {
+	if t == nil {
+		return ""
+	}
 	var parts []string
-	if t != nil && t.Pooled != "" && (v == "" || t.Pooled == v) {
+	if t.Pooled != "" && (v == "" || t.Pooled == v) {
 		parts = append(parts, fmt.Sprintf("p99 of all records %s to %s", msText(t.Base.P99MS), msText(t.Head.P99MS)))
 	}
-	if t != nil && (v == "" || t.Stalls == v) {
+	if v == "" || t.Stalls == v {
 		parts = append(parts, fmt.Sprintf("stalls %d to %d (longest wait %s to %s)", t.Base.Stalls, t.Head.Stalls,
 			msText(t.Base.LongestMS), msText(t.Head.LongestMS)))
 	}
@@ -135,7 +138,8 @@ func (t *tailTests) add(b *Block) {
 	}
 	// Compare the shares of the block's records that are among the slowest 1 % of all records so far. The constant
 	// gives little weight to a block with few such records.
-	if base, head := &responses[0], &responses[1]; base.from(0) > 0 && head.from(0) > 0 {
+	base, head := &responses[0], &responses[1]
+	if base.from(0) > 0 && head.from(0) > 0 {
 		slow := t.both.p99()
 		baseShare, headShare := base.from(slow)/base.from(0), head.from(slow)/head.from(0)
 		t.pooled.Add((headShare - baseShare) / (headShare + baseShare + 0.005))
@@ -152,7 +156,8 @@ func (t *tailTests) add(b *Block) {
 
 func (t *tailTests) finding(alpha float64, blocks int, last bool) *Tails {
 	f := &Tails{Base: t.sides[0], Head: t.sides[1], Stalls: Pass}
-	switch base, head := float64(f.Base.Stalls), float64(f.Head.Stalls); {
+	base, head := float64(f.Base.Stalls), float64(f.Head.Stalls)
+	switch {
 	case t.stalls.P() <= stallShare*alpha:
 		f.Stalls = Fail
 	case head-base > float64(blocks)/stallEvery+2*math.Sqrt(base):

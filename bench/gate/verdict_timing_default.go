@@ -71,9 +71,12 @@ func (r Rule) Start(block int) int {
 
 // validateSequential checks what only a sequential rule requires.
 func (r Rule) validateSequential() error {
-	if s := r.Sequential; len(r.Looks) != 2 || r.Looks[0] < max(sequentialBlocksMin, s.PerStart+freshBlocksMin) ||
-		r.Looks[1] < s.PassFrom || s.PerStart < 0 || s.Narrows && s.PerStart == 0 || r.Nulls != 0 ||
-		r.PassConfidence > 0.99 {
+	s := r.Sequential
+	blocksMin := max(sequentialBlocksMin, s.PerStart+freshBlocksMin)
+	rangeFits := len(r.Looks) == 2 && r.Looks[0] >= blocksMin && r.Looks[1] >= s.PassFrom
+	badRestarts := s.PerStart < 0 || s.Narrows && s.PerStart == 0
+	unsupported := r.Nulls != 0 || r.PassConfidence > 0.99
+	if !rangeFits || badRestarts || unsupported {
 		return fmt.Errorf("%w: a sequential rule needs a range of at least %d blocks that spans a restart, no A/A "+
 			"blocks, and a pass_confidence of at most 0.99", ErrRule, sequentialBlocksMin)
 	}
@@ -131,10 +134,14 @@ func (r Rule) narrowed(block int) bool {
 // settle implements Sequential.Narrows. It does nothing while a regression awaits its confirmation or the tails are
 // suspicious, because their cause may be in the load of any metric.
 func (s *sequentialJudge) settle(d *Decision, blocks int) {
-	if !s.narrowed(blocks) || s.Start(blocks) != blocks || d.Verdict != Inconclusive ||
-		d.Tails.Text(Inconclusive) != "" ||
-		slices.ContainsFunc(d.Findings, func(f Finding) bool { return f.Candidate }) ||
-		!slices.ContainsFunc(d.Findings, func(f Finding) bool { return !f.Bounded }) {
+	maySettle := s.narrowed(blocks) && s.Start(blocks) == blocks && d.Verdict == Inconclusive
+	if !maySettle {
+		return
+	}
+	suspiciousTails := d.Tails.Text(Inconclusive) != ""
+	awaitsConfirmation := slices.ContainsFunc(d.Findings, func(f Finding) bool { return f.Candidate })
+	allBounded := !slices.ContainsFunc(d.Findings, func(f Finding) bool { return !f.Bounded })
+	if suspiciousTails || awaitsConfirmation || allBounded {
 		return
 	}
 	for i := range d.Findings {
@@ -181,7 +188,8 @@ func (s *sequentialJudge) add(d *Decision, n int, b *Block) error {
 		s.worse[i].Add(y)
 		s.better[i].Add(-y)
 		s.within[i].Add(math.Log1p(m.Bound) - y)
-		if f := &d.Findings[i]; s.Control { // the two runs of base serve as an A/A block of half the size
+		if s.Control { // the two runs of base serve as an A/A block of half the size
+			f := &d.Findings[i]
 			f.Nulls = append(f.Nulls, math.Log(base[1].Values[m.Name]/base[0].Values[m.Name])/math.Sqrt2)
 		}
 	}
@@ -233,7 +241,9 @@ func (s *sequentialJudge) analyse(f *Finding, metric, blocks int, last bool) {
 	m, y := s.Metrics[metric], s.compared[metric][:blocks]
 	f.P, f.Change = min(1, s.worse[metric].P()/s.metricShare()), math.Expm1(stats.TrimmedMean(y))
 	f.Candidate = f.P <= s.Alpha && f.Change >= m.Effect
-	f.Bounded = s.within[metric].P() <= 1-s.PassConfidence && !f.Candidate && (last || f.Change < m.Effect)
+	withinBound := s.within[metric].P() <= 1-s.PassConfidence
+	cannotFailLater := last || f.Change < m.Effect
+	f.Bounded = withinBound && !f.Candidate && cannotFailLater
 	at := withinStart
 	if last {
 		at = atEnd
@@ -250,14 +260,18 @@ func (s *sequentialJudge) analyse(f *Finding, metric, blocks int, last bool) {
 	if !f.Candidate {
 		return
 	}
-	f.ConfirmP, f.ConfirmChange, f.Confirmed = f.P, math.Expm1(s.withoutWorstStart(y)), proven
+	f.ConfirmP = f.P
+	f.ConfirmChange = math.Expm1(s.withoutWorstStart(y))
+	f.Confirmed = proven
 	if f.OnlyInTotal {
 		f.ConfirmChange = f.Total
 	}
 	if !s.Totals { // the rule of an older result
 		// Two starts can both be unlucky, so they confirm only a large regression.
 		thirdStart := blocks >= 2*(s.Sequential.PerStart+freshBlocksMin)
-		f.Confirmed = f.ConfirmChange >= 2*m.Bound || f.ConfirmChange >= m.Effect && (thirdStart || last)
+		large := f.ConfirmChange >= 2*m.Bound
+		enoughStarts := thirdStart || last
+		f.Confirmed = large || f.ConfirmChange >= m.Effect && enoughStarts
 	}
 }
 

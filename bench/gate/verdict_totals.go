@@ -74,7 +74,9 @@ func (j *judge) total(m Metric, blocks int) estimate {
 	var costs [2][]float64 // by side; each block has two runs of each side
 	for _, b := range j.main.accepted {
 		for i, run := range b.Runs {
-			if side, cost := b.side(i), run.Values[m.Name]; !b.AA && len(costs[side]) < 2*blocks {
+			side := b.side(i)
+			if !b.AA && len(costs[side]) < 2*blocks {
+				cost := run.Values[m.Name]
 				if m.Higher {
 					cost = 1 / cost
 				}
@@ -198,7 +200,8 @@ func (s *sequentialJudge) analyseTotal(f *Finding, metric, blocks int, at moment
 		return true
 	}
 	// No bet protects the total from being tested after every block.
-	if (at == atEnd || at == afterStart && s.Sequential.PerStart > 0) && s.provesShift(m, total, at) {
+	testsTotal := at == atEnd || at == afterStart && s.Sequential.PerStart > 0
+	if testsTotal && s.provesShift(m, total, at) {
 		f.preferTotal(m)
 		f.Candidate = true
 		f.Bounded = false

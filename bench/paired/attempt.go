@@ -23,24 +23,29 @@ type attempt struct {
 // belong to the latest attempt starts a new attempt.
 func (l *Ledger) attempts() (attempts []*attempt) {
 	at := func(s Slot, number int) *attempt {
-		if n := len(attempts); n == 0 || attempts[n-1].Slot != s || attempts[n-1].number != number ||
-			attempts[n-1].closed != nil {
+		if n := len(attempts); n == 0 || !attempts[n-1].isOpen(s, number) {
 			attempts = append(attempts, &attempt{Slot: s, number: number})
 		}
 		return attempts[len(attempts)-1]
 	}
 	for _, line := range l.Lines {
-		switch k, r, c := line.Linked, line.Run, line.Closed; {
-		case k != nil:
+		switch {
+		case line.Linked != nil:
+			k := line.Linked
 			attempts = append(attempts, &attempt{Slot: k.Slot, number: k.Try, linked: k})
-		case r != nil:
-			t := at(r.Slot, r.Try)
-			t.runs = append(t.runs, r)
-		case c != nil:
-			at(c.Slot, c.Try).closed = c
+		case line.Run != nil:
+			t := at(line.Run.Slot, line.Run.Try)
+			t.runs = append(t.runs, line.Run)
+		case line.Closed != nil:
+			at(line.Closed.Slot, line.Closed.Try).closed = line.Closed
 		}
 	}
 	return attempts
+}
+
+// isOpen reports whether t is the attempt with the given slot and number, and has not been closed.
+func (t *attempt) isOpen(s Slot, number int) bool {
+	return t.Slot == s && t.number == number && t.closed == nil
 }
 
 func (t *attempt) accepted() bool {
@@ -175,8 +180,9 @@ func (t *attempt) block(assigned Assignment, e *gate.Evidence) gate.Block {
 	for i, r := range t.runs {
 		run := gate.Run{At: r.Began.UnixNano(), Values: r.Values, Program: r.Program, Dir: cmp.Or(r.Dir, "none"),
 			Responses: r.Responses, LongestMS: r.LongestMS, Lagged: r.Lagged}
-		if t.linked != nil && i < runsPerBlock && r.Place == i+1 && r.Side == assigned.side(i) &&
-			r.Program == t.linked.Programs[r.Side] {
+		knownBinary := t.linked != nil && r.Program == t.linked.Programs[r.Side]
+		inPlace := i < runsPerBlock && r.Place == i+1
+		if knownBinary && inPlace && r.Side == assigned.side(i) {
 			run.Commit = e.Base
 			if r.Side == Head && !assigned.Null {
 				run.Commit = e.Head

@@ -35,7 +35,8 @@ func (o *Outcome) SetResponse(h *hdr.Histogram) error {
 func (l *Ledger) ResponseLog(p *Plan) ([]byte, error) {
 	pooled := map[Side]*hdr.Histogram{}
 	for _, r := range l.Stored() {
-		if r.Response == "" || r.Status != OK || r.Stage != Main || p.Null(l.Header.Seed, r.Slot) {
+		hasResponseTimes := r.Response != "" && r.Status == OK
+		if !hasResponseTimes || r.Stage != Main || p.Null(l.Header.Seed, r.Slot) {
 			continue
 		}
 		switch h, err := hdr.Decode([]byte(r.Response)); {

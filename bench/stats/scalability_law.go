@@ -60,7 +60,9 @@ const (
 func FitUSL(points []USLPoint, confidence float64, seed uint64) (USL, error) {
 	levels := make(map[float64][]int)
 	for i, p := range points {
-		if !(p.N >= 1 && p.X > 0) || math.IsInf(p.N, 0) || math.IsInf(p.X, 0) {
+		inRange := p.N >= 1 && p.X > 0
+		infinite := math.IsInf(p.N, 0) || math.IsInf(p.X, 0)
+		if !inRange || infinite {
 			return USL{}, fmt.Errorf("%w: invalid data point: throughput %v at concurrency %v", ErrUSL, p.X, p.N)
 		}
 		levels[p.N] = append(levels[p.N], i)
