@@ -40,7 +40,8 @@ func (w *workload) growthOf(base, head wire.Figure) map[string]float64 {
 	growth := map[string]float64{}
 	largest := head.Statistic == wire.LargestTransfer || head.Statistic == wire.LargestFree
 	for _, part := range slices.Sorted(maps.Keys(head.Parts)) {
-		if name := w.shortName(part); largest {
+		name := w.shortName(part)
+		if largest {
 			growth[name] = max(growth[name], head.Parts[part]-base.Value)
 		} else {
 			growth[name] += head.Parts[part]

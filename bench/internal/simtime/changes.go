@@ -70,8 +70,9 @@ func changedDeclarations(before, after map[string]declaration) (functions, value
 	}
 	for name, d := range after {
 		old, existed := before[name]
-		if existed && !slices.Equal(old.tokens, d.tokens) ||
-			!existed && d.function && !removed[strings.Join(d.tokens, " ")] {
+		edited := existed && !slices.Equal(old.tokens, d.tokens)
+		newFunction := !existed && d.function && !removed[strings.Join(d.tokens, " ")] // a renamed function is not new
+		if edited || newFunction {
 			mark(name)
 		}
 	}
@@ -93,8 +94,10 @@ func (d declaration) uses(name, value string) bool {
 		if t != identifier {
 			continue
 		}
-		if selected := i > 1 && d.tokens[i-1] == "."; selected && d.tokens[i-2] == pkg ||
-			!selected && strings.HasPrefix(name, pkg+".") {
+		selected := i > 1 && d.tokens[i-1] == "."
+		qualified := selected && d.tokens[i-2] == pkg
+		samePackage := !selected && strings.HasPrefix(name, pkg+".")
+		if qualified || samePackage {
 			return true
 		}
 	}
@@ -111,11 +114,13 @@ func (b *Built) declarations() (map[string]declaration, error) {
 		switch {
 		case err != nil || name == ".":
 			return err
-		case e.IsDir() && (!slices.Contains([]string{"engine", "wal", "internal"}, top) ||
-			strings.HasSuffix(file, "test") || file == "testdata" || file == "simulation" || file == "simdisk"):
+		case e.IsDir() && !isBrokerDir(top, file):
 			return fs.SkipDir
-		case e.IsDir() || path.Ext(file) != ".go" || strings.HasSuffix(file, "_test.go") || dir == "." ||
-			top == "internal" && !slices.Contains(b.packages, "dyno/"+dir):
+		case e.IsDir() || dir == ".":
+			return nil
+		case path.Ext(file) != ".go" || strings.HasSuffix(file, "_test.go"):
+			return nil
+		case top == "internal" && !slices.Contains(b.packages, "dyno/"+dir):
 			return nil
 		}
 		if built, err := gobuild.Default.MatchFile(filepath.Join(b.tree.Dir(), dir), file); !built {
@@ -125,6 +130,14 @@ func (b *Built) declarations() (map[string]declaration, error) {
 		addDeclarations(all, path.Base(dir), text)
 		return err
 	})
+}
+
+// isBrokerDir reports whether a directory can hold code of the broker. The arguments are the first and the last
+// element of its path.
+func isBrokerDir(top, name string) bool {
+	supportsTests := strings.HasSuffix(name, "test") ||
+		slices.Contains([]string{"testdata", "simulation", "simdisk"}, name)
+	return slices.Contains([]string{"engine", "wal", "internal"}, top) && !supportsTests
 }
 
 // addDeclarations skips what it cannot parse, because only the compiler judges the syntax.

@@ -100,8 +100,9 @@ func (c Check) Run(ctx context.Context) (*gate.Report, error) {
 	} else if len(c.Blocks) > 0 {
 		c.noteUnmeasured(r, list)
 	}
-	if !c.ForHistory && !slices.ContainsFunc(list, func(w *workload) bool { return w.hasRoles }) &&
-		!slices.Contains(wire.RealTime, workloadOf(c.Metric)) && r.Verdict != gate.Fail {
+	expectsRoles := !c.ForHistory && !slices.Contains(wire.RealTime, workloadOf(c.Metric))
+	hasRoles := slices.ContainsFunc(list, func(w *workload) bool { return w.hasRoles })
+	if expectsRoles && !hasRoles && r.Verdict != gate.Fail {
 		r.Text += "; " + withoutRoles
 	}
 	if c.Caveat != "" && r.Verdict != gate.Fail {
@@ -154,7 +155,8 @@ func inOrder(ctx context.Context, n, width int, work func(context.Context, int) 
 // plan returns the selected workloads. Those in which the base runs most of the changed functions come first.
 func (c *Check) plan(ctx context.Context, width int) (list []*workload, _ error) {
 	for _, name := range wire.Workloads() {
-		if c.Metric == "" && (!c.ForHistory || slices.Contains(wire.Scenarios, name)) || name == workloadOf(c.Metric) {
+		byDefault := c.Metric == "" && (!c.ForHistory || slices.Contains(wire.Scenarios, name))
+		if byDefault || name == workloadOf(c.Metric) {
 			list = append(list, &workload{Check: c, name: name, reached: map[string]bool{},
 				taken: map[ChangedBlock]bool{}})
 		}

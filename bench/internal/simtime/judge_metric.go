@@ -120,13 +120,18 @@ func (m *metric) judge(inStep bool) gate.Row {
 	if m.Coarse && !inStep && n < coarseSeedsMin {
 		significant = false
 	}
+	withinTolerance := func() bool {
+		if m.Coarse {
+			return worse <= allowed || n == slices.Max(looks) && worse < margin(passConfidence)
+		}
+		return m.identical() || worse+margin(passConfidence) < math.Log1p(2*m.Tolerance)
+	}
 	switch {
 	case significant && worse > 0, m.stalls():
 		row.Verdict = gate.Fail
 	case significant:
 		row.Verdict = gate.Improved
-	case m.Coarse && (worse <= allowed || n == slices.Max(looks) && worse < margin(passConfidence)),
-		!m.Coarse && (m.identical() || worse+margin(passConfidence) < math.Log1p(2*m.Tolerance)):
+	case withinTolerance():
 		row.Verdict = gate.Pass
 	}
 	return row
@@ -138,8 +143,9 @@ const stallFactor = 5
 // stalls reports whether at least two seeds of the head have stalled. The t-test takes such a stall for noise. A
 // growth is exempt, because it is often close to 0.
 func (m *metric) stalls() bool {
-	if len(m.head) < 2 || m.Statistic == wire.Rate || strings.HasSuffix(m.Statistic, wire.Growth) ||
-		m.Coarse && len(m.head) < coarseSeedsMin {
+	tooFewSeeds := len(m.head) < 2 || m.Coarse && len(m.head) < coarseSeedsMin
+	exempt := m.Statistic == wire.Rate || strings.HasSuffix(m.Statistic, wire.Growth)
+	if tooFewSeeds || exempt {
 		return false
 	}
 	secondWorst := slices.Sorted(slices.Values(m.head))[len(m.head)-2]

@@ -64,7 +64,8 @@ func (w *workload) addedWaits() (added []wire.Wait) {
 	for _, wait := range w.headWaits.waits {
 		d := wait.Dependency
 		inBase := w.baseWaits.seeds[d] > 0 || w.knownWaits[d] && !stopsOthers(d)
-		if !judged[d] && !inBase && w.headWaits.seeds[d] == w.seeds && !w.hasMoved(wait, renamed) {
+		onlyInHead := !inBase && w.headWaits.seeds[d] == w.seeds
+		if !judged[d] && onlyInHead && !w.hasMoved(wait, renamed) {
 			added = append(added, wait)
 		}
 		judged[d] = true
@@ -78,7 +79,8 @@ func (w *workload) addedWaits() (added []wire.Wait) {
 func (w *workload) hasMoved(wait wire.Wait, renamed map[wire.Dependency]int) bool {
 	for _, old := range w.baseWaits.waits {
 		d := old.Dependency
-		if d.Role != wait.Role || d.Kind != wait.Kind || d.Locked != wait.Locked || w.Kept[d.Place] {
+		alike := d.Role == wait.Role && d.Kind == wait.Kind && d.Locked == wait.Locked
+		if !alike || w.Kept[d.Place] {
 			continue
 		}
 		if len(w.baseWaits.lines[d])-len(w.headWaits.lines[d]) > renamed[d] {

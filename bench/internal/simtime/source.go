@@ -64,9 +64,12 @@ func (s Source) fitting(tree *build.Tree) (Source, error) {
 		kept := fstest.MapFS{}
 		fitting[dir] = kept
 		err := fs.WalkDir(files, ".", func(name string, e fs.DirEntry, err error) error {
-			needed := optionalFiles[path.Join(dir, name)]
-			if err != nil || e.IsDir() || strings.HasSuffix(name, "_test.go") || !hasDir(tree, needed) {
+			if err != nil || e.IsDir() {
 				return err
+			}
+			needed := optionalFiles[path.Join(dir, name)]
+			if strings.HasSuffix(name, "_test.go") || !hasDir(tree, needed) {
+				return nil
 			}
 			text, err := fs.ReadFile(files, name)
 			for model := range s {

@@ -45,13 +45,14 @@ func (w *workload) decide(ctx context.Context) (rows []gate.Row, _ error) {
 		// A change that has not moved a single event needs no second seed.
 		inStep := slices.ContainsFunc(w.metrics, (*metric).isTime) &&
 			!slices.ContainsFunc(w.metrics, func(m *metric) bool { return m.isTime() && !m.identical() })
-		if seeds == 1 && slices.Contains(wire.Scenarios, w.name) && (!inStep || w.Changed == nil) {
+		needsSecondSeed := !inStep || w.Changed == nil
+		if seeds == 1 && slices.Contains(wire.Scenarios, w.name) && needsSecondSeed {
 			continue
 		}
 		var judged []*metric
 		rows = nil
 		for _, m := range w.metrics {
-			if w.isSelected(m.name()) && (!m.NeedsRoles || w.hasRoles && m.occurs()) {
+			if w.isSelected(m.name()) && w.canJudge(m) {
 				row := m.judge(inStep)
 				if row.Verdict == gate.Fail || row.Verdict == gate.Inconclusive {
 					waive(&row, m, w.Waivers, nil)
@@ -78,13 +79,19 @@ func (w *workload) isSelected(metric string) bool {
 	return w.Metric == "" || w.Metric == w.name || w.Metric == metric
 }
 
+// canJudge reports whether a metric is meaningful. A metric that needs roles must have them, and must occur.
+func (w *workload) canJudge(m *metric) bool {
+	return !m.NeedsRoles || w.hasRoles && m.occurs()
+}
+
 // noteFailure decides who is to blame if a commit has not finished. With the real kernel, an error or a timeout may be
 // the machine's fault, but a crash or an endless loop is not.
 func (w *workload) noteFailure(p pair) {
 	base, head := p.base.Failure, p.head.Failure
+	crashesOrSpins := strings.HasPrefix(head, crashes) || strings.HasPrefix(head, spins)
+	mayBlameMachine := slices.Contains(wire.RealTime, w.name) && !crashesOrSpins
 	switch {
-	case head != "" && kindOf(head) != kindOf(base) && (!slices.Contains(wire.RealTime, w.name) ||
-		strings.HasPrefix(head, crashes) || strings.HasPrefix(head, spins)):
+	case head != "" && kindOf(head) != kindOf(base) && !mayBlameMachine:
 		w.headFailure = cmp.Or(w.headFailure, head)
 	case base != "":
 		w.leftOut = cmp.Or(w.leftOut, "base does not finish: "+base)
@@ -140,7 +147,9 @@ func (w *workload) addSeeds(ctx context.Context, seeds int) error {
 			w.reached[name] = true
 		}
 		for _, b := range w.Blocks {
-			if b.Deleted && p.base.Took(b.Number) || !b.Deleted && p.head.Took(b.Number) {
+			takenInBase := b.Deleted && p.base.Took(b.Number)
+			takenInHead := !b.Deleted && p.head.Took(b.Number)
+			if takenInBase || takenInHead {
 				w.taken[b] = true
 			}
 		}

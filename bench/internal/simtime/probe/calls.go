@@ -59,7 +59,7 @@ func (r *run) callAll(calls []call, rounds int, timed bool) []callWork {
 	latencies := make([]*series, len(calls))
 	rng := r.newRand()
 	for i, c := range calls {
-		latencies[i] = (&series{run: r, name: c.name})
+		latencies[i] = &series{run: r, name: c.name}
 		if timed {
 			latencies[i] = r.newCoarseSeries(c.name, wire.Single, wire.Min)
 		}

@@ -59,7 +59,9 @@ func (r *run) configure(n *node, id ids.NodeID) {
 	}
 	if m.Has(wire.TLS, wire.ACLs) {
 		t := r.tlsConfig()
-		c.Listeners[0].TLS, c.Security.AdminTLS, c.PeerTLS = t, t, engine.MutualTLS(t.Certificates[0], t.RootCAs)
+		c.Listeners[0].TLS = t
+		c.Security.AdminTLS = t
+		c.PeerTLS = engine.MutualTLS(t.Certificates[0], t.RootCAs)
 	}
 	if m.Has(wire.ACLs) {
 		c.Security.Authorization, c.Security.SuperUsers = engine.AuthorizationEnforce, []string{"User:" + adminUser}

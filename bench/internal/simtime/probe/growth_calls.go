@@ -129,7 +129,8 @@ func (g *grown) fetchAll(epoch int32, rack string, atEnds bool) func(string) res
 		for _, t := range g.all.Sorted() {
 			wanted := kmsg.FetchRequestTopic{Topic: t.Topic, TopicID: t.ID}
 			for _, p := range t.Partitions.Sorted() {
-				if part := kmsg.NewFetchRequestTopicPartition(); p.Leader == 1 {
+				part := kmsg.NewFetchRequestTopicPartition()
+				if p.Leader == 1 {
 					part.Partition = p.Partition
 					part.PartitionMaxBytes = 1
 					part.CurrentLeaderEpoch = epoch

@@ -122,7 +122,8 @@ func kindOfConnection(fd int, ports map[int]string) string {
 	if errors.Join(localErr, remoteErr) != nil || !isIPv4 {
 		return ""
 	}
-	if there := remote.(*syscall.SockaddrInet4); here.Addr[1] == 0 { // the kernel dials from 127.0.0.1
+	there := remote.(*syscall.SockaddrInet4)
+	if here.Addr[1] == 0 { // the kernel dials from 127.0.0.1
 		return dialled + ports[there.Port]
 	}
 	return accepted + ports[here.Port]

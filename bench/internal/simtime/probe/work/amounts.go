@@ -74,9 +74,14 @@ func frameAt(pc uintptr) (library frame) {
 			return frame{"", true}
 		case strings.HasPrefix(pkg, "dyno/"):
 			return frame{displayName(pkg, name), true}
-		case library.name == "" && pkg != "" && pkg != "runtime" && !strings.HasPrefix(pkg, "internal/"):
+		case library.name == "" && isLibrary(pkg):
 			library.name = displayName(pkg, name)
 		}
 	}
 	return library
+}
+
+// isLibrary reports whether a package is known and is not a part of the Go runtime.
+func isLibrary(pkg string) bool {
+	return pkg != "" && pkg != "runtime" && !strings.HasPrefix(pkg, "internal/")
 }

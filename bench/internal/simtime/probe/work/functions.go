@@ -97,8 +97,13 @@ var arithmetic = regexp.MustCompile(`^crypto/(ecdh|internal/fips140/(mlkem|edwar
 // dependsOnMachine reports whether the seed leaves a function's statements open. Those of deepValueEqual depend on the
 // order of two addresses, and madvise(2) fails if the kernel has no free huge page. The callees still count.
 func dependsOnMachine(pkg, name string) bool {
-	return pkg == "reflect" && name == "deepValueEqual" ||
-		pkg == "golang.org/x/sys/unix" && (name == "Madvise" || name == "errnoErr")
+	switch pkg {
+	case "reflect":
+		return name == "deepValueEqual"
+	case "golang.org/x/sys/unix":
+		return name == "Madvise" || name == "errnoErr"
+	}
+	return false
 }
 
 // isHarness reports whether a function belongs to the clients or to the model.
@@ -108,9 +113,10 @@ func isHarness(pkg, file, name string) bool {
 		return strings.HasPrefix(path.Base(file), "mem") || strings.Contains(name, "memFile")
 	case strings.HasSuffix(pkg, "/kmsg"):
 		return strings.HasSuffix(name, "Request.AppendTo") || strings.HasSuffix(name, "Response.readFrom")
+	case pkg == "main" || strings.HasPrefix(pkg, "dyno/bench/"):
+		return true
 	}
-	return pkg == "main" || strings.HasPrefix(pkg, "dyno/bench/") || strings.HasSuffix(pkg, "/kgo") ||
-		strings.HasSuffix(pkg, "/kadm")
+	return strings.HasSuffix(pkg, "/kgo") || strings.HasSuffix(pkg, "/kadm")
 }
 
 func (f *function) displayName() string {
