@@ -54,8 +54,12 @@ func (s Source) validate() error {
 
 // checkURL accepts "" and URLs that need no login. The error omits the URL, which may contain a password.
 func checkURL(flag, text string) error {
+	if text == "" {
+		return nil
+	}
 	u, err := url.Parse(text)
-	if text == "" || err == nil && plainWord.MatchString(text) && u.User == nil && urlStart.MatchString(text) {
+	needsNoLogin := err == nil && u.User == nil
+	if needsNoLogin && plainWord.MatchString(text) && urlStart.MatchString(text) {
 		return nil
 	}
 	return fmt.Errorf("%s: want an https, http or file URL without spaces, braces or a login: "+

@@ -82,7 +82,9 @@ type Load struct {
 // a note about each setting of the workload that it overrides. Error: ErrUsage.
 func (l *Load) Prepare(warmup, window time.Duration, notes io.Writer) error {
 	c := &l.Config
-	if c.Duration != 0 || c.Records != 0 || c.Warmup != 0 || c.UntilSteady {
+	setsLength := c.Duration != 0 || c.Records != 0
+	setsWarmup := c.Warmup != 0 || c.UntilSteady
+	if setsLength || setsWarmup {
 		fmt.Fprintf(notes,
 			"note: the workload's duration and warm-up are ignored: each run warms up for %v (--warmup) "+
 				"and is measured for %v (--window)\n", warmup, window)
@@ -262,11 +264,24 @@ func (l *Load) Metrics() []gate.Metric { return l.Deciding }
 
 // Units returns the units of the values that this workload measures.
 func (l *Load) Units() []record.Unit {
-	return slices.DeleteFunc(slices.Clone(units), func(u record.Unit) bool {
-		c := &l.Config
-		return u.Name == valueCPU && l.Lane == LaneClusters || u.Name == valueEndToEnd && c.Consumers+c.Groups == 0 ||
-			u.Name == valueSaturated && c.Rate > 0 || u.Name == valueRate && c.Rate == 0
-	})
+	return slices.DeleteFunc(slices.Clone(units), func(u record.Unit) bool { return !l.measures(u.Name) })
+}
+
+// measures reports whether this workload measures the value with the given name.
+func (l *Load) measures(name string) bool {
+	c := &l.Config
+	paced := c.Rate > 0
+	switch name {
+	case valueCPU:
+		return l.Lane != LaneClusters
+	case valueEndToEnd:
+		return c.Consumers+c.Groups != 0
+	case valueSaturated:
+		return !paced
+	case valueRate:
+		return c.Rate != 0
+	}
+	return true
 }
 
 func (l *Load) Columns() (columns []conclusion.Column) {
@@ -326,7 +341,8 @@ func (l *Load) Run(ctx context.Context, in *lab.Lab, name string, cfg loadgen.Co
 	}
 	out.Values, out.LongestMS = l.values(r, marks), math.Round(l.longestWait(waits, &cfg, r).Seconds()*1e4)/10
 	onlyCPU := len(l.Deciding) == 1 && l.Deciding[0].Name == valueCPU
-	out.Lagged = (cfg.Rate > 0 || l.Lane == LaneImages) && r.Saturated == loadgen.BottleneckGenerator && !onlyCPU
+	lagMatters := (cfg.Rate > 0 || l.Lane == LaneImages) && !onlyCPU
+	out.Lagged = lagMatters && r.Saturated == loadgen.BottleneckGenerator
 	out.Status, out.Problem = l.validity(r, &out)
 	if cfg.Rate > 0 && (r.Saturated == loadgen.BottleneckCluster || r.Saturated == loadgen.BottleneckDisk) {
 		in.CautionOnce(
@@ -352,7 +368,9 @@ func (l *Load) values(r *loadgen.Result, marks []float64) map[string]float64 {
 		v = map[string]float64{valueRate: r.MsgsPerS}
 	}
 	if q := cmp.Or(r.Detail.AtCluster, r.Response); q != nil { // a linger would hide a change of the cluster
-		v[valueP50], v[valueP99], v[valueP999] = float64(q.P50)/1e6, float64(q.P99)/1e6, float64(q.P999)/1e6
+		v[valueP50] = float64(q.P50) / 1e6
+		v[valueP99] = float64(q.P99) / 1e6
+		v[valueP999] = float64(q.P999) / 1e6
 	}
 	if q := r.E2E; q != nil {
 		v[valueEndToEnd] = float64(q.P99) / 1e6

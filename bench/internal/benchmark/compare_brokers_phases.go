@@ -126,8 +126,15 @@ func QuickShare(metrics []gate.Metric, settled []string) float64 {
 
 // partOf reports whether a run has the phase. A profiled run has only the phase of its metric.
 func (p *phase) partOf(r *macroRun) bool {
-	return p.cluster < len(r.clusters) && p.open(r.Turn.Settled) &&
-		(r.Profile == nil || slices.Contains(p.metrics, cmp.Or(r.Profile.metricAt(r.Turn.Place), ValueP99)))
+	if !p.isOpenIn(r) {
+		return false
+	}
+	return r.Profile == nil || slices.Contains(p.metrics, cmp.Or(r.Profile.metricAt(r.Turn.Place), ValueP99))
+}
+
+// isOpenIn reports whether a run has the phase's cluster, and has not settled all of the phase's metrics.
+func (p *phase) isOpenIn(r *macroRun) bool {
+	return p.cluster < len(r.clusters) && p.open(r.Turn.Settled)
 }
 
 // warmUp creates and fills the topics that the brokers still lack for the open phases.
@@ -136,7 +143,7 @@ func (m *Macro) warmUp(ctx context.Context, r *macroRun) error {
 		m.lab.Progress.Say(string(r.Turn.Side), "warm up", "")
 	}
 	for _, p := range m.phases {
-		if r.ended() || p.cluster >= len(r.clusters) || !p.open(r.Turn.Settled) || slices.Contains(r.warm, p) {
+		if r.ended() || !p.isOpenIn(r) || slices.Contains(r.warm, p) {
 			continue
 		}
 		cfg := p.config(r)
@@ -217,7 +224,9 @@ func (m *Macro) runPhase(ctx context.Context, p *phase, r *macroRun) error {
 func (m *Macro) whileUp(ctx context.Context, p *phase, r *macroRun, load func(context.Context) error) error {
 	c := r.clusters[p.cluster]
 	err := c.WhileUp(ctx, load)
-	if lost := c.Lost(); (err != nil || lost != "") && ctx.Err() == nil && r.out.Status != paired.Failed {
+	lost := c.Lost()
+	brokersFailed := (err != nil || lost != "") && ctx.Err() == nil
+	if brokersFailed && r.out.Status != paired.Failed {
 		r.out.Status, r.out.Problem = paired.Invalid, cmp.Or(lost, "the brokers stopped answering")
 		m.lab.Warn(fmt.Sprintf("%s: %s (%s); %s", RunName(r.Turn), r.out.Problem,
 			textfile.PrintableLine(fmt.Sprint(err)), c.Up.LastWords()))

@@ -108,6 +108,7 @@ func (c *SuiteConfig) validate() error {
 	if _, err := loadgen.ParseAcks(c.Acks); err != nil {
 		return fmt.Errorf("%w: %v", process.ErrUsage, err)
 	}
+	hasSustainedFlags := c.FullSize || c.WALBudget != 0 || c.HalfWindow != c.Window
 	switch {
 	case c.Nodes < 1 || c.Nodes > process.PortStep:
 		return fmt.Errorf("%w: %d nodes: want 1 to %d", process.ErrUsage, c.Nodes, process.PortStep)
@@ -120,7 +121,7 @@ func (c *SuiteConfig) validate() error {
 	case min(c.Window, c.HalfWindow) < lab.WindowMin:
 		return fmt.Errorf("%w: timed window %v is too short: want at least %v", process.ErrUsage,
 			min(c.Window, c.HalfWindow), lab.WindowMin)
-	case c.Burst && (c.FullSize || c.WALBudget != 0 || c.HalfWindow != c.Window):
+	case c.Burst && hasSustainedFlags:
 		return fmt.Errorf("%w: --burst cannot be combined with --full-size, --wal-budget or --half-window",
 			process.ErrUsage)
 	case !c.Burst && (c.WALBudget < walBudgetMin || c.WALBudget > walBudgetMax):

@@ -95,7 +95,8 @@ func runClusters(ctx context.Context, opt lab.Options, cfg *Comparison) (_ *conc
 	if err == nil {
 		err = env.confirm(ctx)
 	}
-	if early := (earlyEnd{}); err != nil && ctx.Err() != nil {
+	var early earlyEnd
+	if err != nil && ctx.Err() != nil {
 		err = fmt.Errorf("interrupted (%w)", ctx.Err())
 	} else if errors.As(err, &early) {
 		end, err = early.End, nil
@@ -150,7 +151,9 @@ func newClusterRuns(opt *lab.Options, cfg *Comparison) (*clusterRuns, error) {
 	if images {
 		described = prepareImages(&req, load)
 	}
-	cfg.Base, cfg.Head, req.Settle = "A", "B", cmp.Or(req.Settle, 5*time.Minute)
+	cfg.Base = "A"
+	cfg.Head = "B"
+	req.Settle = cmp.Or(req.Settle, 5*time.Minute)
 	if err := cfg.prepareLoad(opt, load, time.Second, 5*time.Second); err != nil {
 		return nil, err
 	}

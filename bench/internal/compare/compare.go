@@ -155,7 +155,8 @@ func (c *Comparison) prepare() (err error) {
 // Sequential reports whether this is the default comparison, whose rule is sequential: the brokers keep running, and
 // the comparison stops as soon as the verdict is clear.
 func (c *Comparison) Sequential() bool {
-	return !c.Long && !c.Micro && len(c.Looks) == 0 && c.Nulls == 0
+	fixesBlocks := len(c.Looks) > 0 || c.Nulls != 0
+	return !c.Long && !c.Micro && !fixesBlocks
 }
 
 // prepareBlocks fills in and checks the options that every kind of comparison has. Error: ErrUsage.
@@ -370,7 +371,8 @@ func sourceOf(head build.Commit) record.Commit {
 // announcement says how long a comparison of two commits of dyno takes, if that is known before the first block.
 func (c *Comparison) announcement(opt *lab.Options) string {
 	const later = "the progress gives the time left after the first block"
-	if rule := &c.plan.Rule; c.experiment != nil {
+	if c.experiment != nil {
+		rule := &c.plan.Rule
 		return fmt.Sprintf("a verdict takes at least %d runs of %s, and %d more if a slowdown has to be confirmed; %s",
 			2*rule.Slots(rule.Looks[0]), c.experiment.Cells[0].Arm, 2*rule.Confirm, later)
 	}

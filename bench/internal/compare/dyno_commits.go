@@ -154,7 +154,9 @@ func (c *execution) Link(ctx context.Context, slot paired.Slot, t paired.Assignm
 	}); err != nil {
 		return nil, lab.BlameDisk(c.lab.Work.Path, err)
 	}
-	c.programs[paired.Base], c.programs[paired.Head], c.null = &linked[0], &linked[1], t.Null
+	c.programs[paired.Base] = &linked[0]
+	c.programs[paired.Head] = &linked[1]
+	c.null = t.Null
 	return c.hashes(), nil
 }
 

@@ -40,9 +40,7 @@ func (c *execution) stopBrokers() error {
 // Link keeps the last brokers of the comparison for the profiled runs, if the disk has room. These runs decide nothing,
 // so they need no new link orders. Their ledger has the hashes of the binaries that ran, beside unused link orders.
 func (k *keptRunning) Link(ctx context.Context, s paired.Slot, a paired.Assignment) (map[paired.Side]string, error) {
-	if maps.Equal(a.Layouts, k.layouts) ||
-		k.profile != nil && !k.null && k.macro.Running() &&
-			lab.RequireFree(k.lab.Work.Path, k.cfg.diskNeed()) == nil {
+	if maps.Equal(a.Layouts, k.layouts) || k.canProfileRunning() {
 		k.layouts = a.Layouts
 		return k.hashes(), nil
 	}
@@ -56,6 +54,14 @@ func (k *keptRunning) Link(ctx context.Context, s paired.Slot, a paired.Assignme
 	}
 	k.layouts = a.Layouts
 	return hashes, k.execution.Rest(ctx, s)
+}
+
+// canProfileRunning reports whether the next block is profiled and can use the brokers that are running.
+func (k *keptRunning) canProfileRunning() bool {
+	if k.profile == nil || k.null {
+		return false
+	}
+	return k.macro.Running() && lab.RequireFree(k.lab.Work.Path, k.cfg.diskNeed()) == nil
 }
 
 func (k *keptRunning) Rest(context.Context, paired.Slot) error { return nil }

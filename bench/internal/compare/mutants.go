@@ -30,7 +30,10 @@ func (c *Comparison) mutant() (*Mutant, error) {
 		if m.Name != name {
 			continue
 		}
-		if size == "" && m.Size == "ns" || size != "" && m.Size == "" || strings.Trim(size, "0123456789") != "" {
+		missing := size == "" && m.Size == "ns"
+		unexpected := size != "" && m.Size == ""
+		malformed := strings.Trim(size, "0123456789") != ""
+		if missing || unexpected || malformed {
 			return nil, fmt.Errorf("%w: invalid size in mutant %q: the unit is %q, as in %s:1000", process.ErrUsage,
 				c.Mutant, m.Size, name)
 		}

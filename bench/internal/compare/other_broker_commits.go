@@ -121,7 +121,8 @@ func (p *projectRuns) checkSideBySide(ctx context.Context) error {
 		return nil
 	}
 	const note = "the nodes of both commits cannot run at once, so each run starts fresh nodes, as with --long"
-	if err := p.stopAll(ctx); ctx.Err() == nil {
+	err := p.stopAll(ctx)
+	if ctx.Err() == nil {
 		p.lab.CautionLast(note)
 		p.lab.Warn(errors.Join(errors.New(note), err).Error())
 	}
@@ -178,7 +179,8 @@ func (p *projectRuns) stop(ctx context.Context, side paired.Side, err error) err
 		return err
 	}
 	delete(p.running, side)
-	if n.topics && (n.Alive.Err() == nil || ctx.Err() != nil) && n.Cluster.DeleteTopics(ctx) != nil {
+	deletesTopics := n.topics && (n.Alive.Err() == nil || ctx.Err() != nil)
+	if deletesTopics && n.Cluster.DeleteTopics(ctx) != nil {
 		p.lab.CautionOnce("the nodes did not delete their topics after some runs")
 	}
 	exit, stopErr := n.Stop()
@@ -195,8 +197,10 @@ func (p *projectRuns) Link(ctx context.Context, s paired.Slot, a paired.Assignme
 	if err != nil {
 		return nil, err
 	}
-	if n := p.running[paired.Base]; s.Number > 0 && p.cfg.plan.Rule.Start(s.Number) == s.Number ||
-		n != nil && free < n.free/2 {
+	n := p.running[paired.Base]
+	needsFreshNodes := s.Number > 0 && p.cfg.plan.Rule.Start(s.Number) == s.Number
+	usedHalfOfDisk := n != nil && free < n.free/2
+	if needsFreshNodes || usedHalfOfDisk {
 		if err := p.stopAll(ctx); err != nil {
 			p.lab.Warn(err.Error())
 		}

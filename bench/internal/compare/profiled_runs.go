@@ -51,7 +51,10 @@ func (c *execution) attribute(ctx context.Context, led *paired.Ledger, end paire
 			"cannot handle it")
 	}
 	d := end.Decision
-	if d == nil || c.cfg.Attribute == AttributeNever || c.cfg.Attribute == AttributeFail && d.Verdict != gate.Fail {
+	if d == nil || c.cfg.Attribute == AttributeNever {
+		return nil, nil
+	}
+	if c.cfg.Attribute == AttributeFail && d.Verdict != gate.Fail {
 		return nil, nil
 	}
 	minutes := c.cfg.minutes(AttributeBlocks)

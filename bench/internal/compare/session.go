@@ -94,7 +94,9 @@ func (c *session) runBlocks(ctx context.Context, led *paired.Ledger, env paired.
 // progress returns a Verdict that says how far the comparison has come, but has no outcome yet.
 func (c *session) progress(led *paired.Ledger) *conclusion.Verdict {
 	v := c.verdict()
-	v.Seed, v.Blocks, v.Redone = led.Header.Seed, led.Kept(), led.Redone()
+	v.Seed = led.Header.Seed
+	v.Blocks = led.Kept()
+	v.Redone = led.Redone()
 	return v
 }
 

@@ -46,11 +46,14 @@ const (
 func (c *Comparison) prepareLoad(opt *lab.Options, load *anybroker.Load, warmup, window time.Duration) (err error) {
 	// A switch command and a pause take long, and may leave the brokers cold, so short runs would save little.
 	load.Sequential, load.Agents = c.Sequential(), opt.Agents.Count
-	if load.Sequential && (c.Clusters == nil || c.Clusters.Switch == "" && c.Clusters.Pause <= 0) {
+	switchesOrPauses := c.Clusters != nil && (c.Clusters.Switch != "" || c.Clusters.Pause > 0)
+	if load.Sequential && !switchesOrPauses {
 		warmup, window = load.ShortRun()
 	}
 	c.Warmup, c.Window = cmp.Or(c.Warmup, warmup), cmp.Or(c.Window, window)
-	if c.Micro || c.Config != "" || c.Mutant != "" || c.Attribute == AttributeAlways || c.Limits.Foreign != 0 {
+	altersDyno := c.Config != "" || c.Mutant != ""
+	altersMeasurement := c.Micro || c.Attribute == AttributeAlways || c.Limits.Foreign != 0
+	if altersDyno || altersMeasurement {
 		return fmt.Errorf(
 			"%w: --micro, --config, --mutant, --attribute and --foreign-max apply only to commits of dyno "+
 				"without --workload",

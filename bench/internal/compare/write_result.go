@@ -74,7 +74,9 @@ func (c *session) publish(led *paired.Ledger, end paired.End, v *conclusion.Verd
 	case end.Broken != "":
 		v.Verdict, v.Text = gate.Fail, "head broke a promise: "+end.Broken
 	case end.Behind != "":
-		v.Verdict, v.Behind, v.Text = gate.Fail, true, "head cannot do what base does: "+end.Behind
+		v.Verdict = gate.Fail
+		v.Behind = true
+		v.Text = "head cannot do what base does: " + end.Behind
 	case end.Unfit != "":
 		v.Verdict, v.Text = gate.Unmeasurable, end.Unfit
 	default:
@@ -205,7 +207,8 @@ func (c *session) record(led *paired.Ledger, v *conclusion.Verdict) *record.Run 
 	}
 	base, head := run.Arm(v.Named("base")), run.Arm(v.Named("head"))
 	for _, u := range run.Units {
-		if b, h := base.Values(u.Name), head.Values(u.Name); len(b) > 0 && len(h) > 0 {
+		b, h := base.Values(u.Name), head.Values(u.Name)
+		if len(b) > 0 && len(h) > 0 {
 			v.Metrics = append(v.Metrics,
 				conclusion.MetricResult{Name: u.Name, Unit: u.Unit, Base: stats.Median(b), Head: stats.Median(h)})
 		}

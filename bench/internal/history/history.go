@@ -112,8 +112,9 @@ func Trends(lines []Line) (trends []*Trend) {
 	for _, l := range slices.SortedStableFunc(slices.Values(lines), byCommit) {
 		for _, name := range slices.Sorted(maps.Keys(l.Ratios)) {
 			at := slices.IndexFunc(trends, func(t *Trend) bool {
-				return t.Lane == l.Lane && t.Reference == l.Reference && t.Metric == name &&
-					(t.work == l.Work || t.work == "" || l.Work == "")
+				sameSeries := t.Lane == l.Lane && t.Reference == l.Reference && t.Metric == name
+				compatibleWork := t.work == l.Work || t.work == "" || l.Work == ""
+				return sameSeries && compatibleWork
 			})
 			if at < 0 {
 				at, trends = len(trends), append(trends, &Trend{Lane: l.Lane, Reference: l.Reference, Metric: name})

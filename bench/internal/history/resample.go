@@ -60,8 +60,9 @@ func countedBlocks(led *paired.Ledger, rule gate.Rule) (blocks []trialBlock) {
 		tails[r.Slot] = append(tails[r.Slot], runTail{r.Responses, r.LongestMS, r.Lagged})
 	}
 	for _, line := range led.Lines {
-		if c := line.Closed; c != nil && len(c.Redo) == 0 && c.Discarded == "" &&
-			len(runs[c.Slot]) == benchmark.RunsPerBlock {
+		c := line.Closed
+		accepted := c != nil && len(c.Redo) == 0 && c.Discarded == ""
+		if accepted && len(runs[c.Slot]) == benchmark.RunsPerBlock {
 			blocks = append(blocks,
 				trialBlock{Schema: blocksSchema, Lane: led.Header.Lane, Fingerprint: led.Header.Fingerprint,
 					Steal: c.Signals.Steal, Foreign: c.Signals.Foreign, Runs: runs[c.Slot]})

@@ -35,8 +35,10 @@ func wholeStarts(blocks []trialBlock, rule gate.Rule) (starts [][]trialBlock, er
 	size := max(1, rule.Sequential.PerStart)
 	var start []trialBlock
 	for _, b := range blocks {
-		if s := b.Sequential; len(s.Order) != len(b.Runs) || len(s.Tails) != len(b.Runs) ||
-			s.Order != gate.ABBA && s.Order != gate.BAAB {
+		s := b.Sequential
+		complete := len(s.Order) == len(b.Runs) && len(s.Tails) == len(b.Runs)
+		knownOrder := s.Order == gate.ABBA || s.Order == gate.BAAB
+		if !complete || !knownOrder {
 			return nil, fmt.Errorf("%w: a recorded block has no valid order, or not four runs", ErrTrials)
 		}
 		if b.Sequential.Number%size != len(start) {

@@ -179,7 +179,8 @@ func (d *Deployment) place(ctx context.Context, deadline time.Time) (sides [2][]
 			side[n].Machine, side[n].ip = p.Spec.NodeName, p.Status.PodIP
 			side[n].Digest = p.digest(d.template.broker.Name)
 		}
-		if a, b := sides[0][n].Machine, sides[1][n].Machine; a != b {
+		a, b := sides[0][n].Machine, sides[1][n].Machine
+		if a != b {
 			err = fmt.Errorf("broker %d runs on machine %s for A, but on %s for B", n+1, a, b)
 		}
 	}
@@ -220,7 +221,8 @@ func (d *Deployment) StartAgents(ctx context.Context, count int) (machines map[s
 		machines, d.agents = map[string]string{}, nil
 		for i := range pods {
 			p := &pods[i]
-			if name := p.Spec.Hostname; p.running() {
+			name := p.Spec.Hostname
+			if p.running() {
 				machines[name], d.agents = p.Spec.NodeName, append(d.agents, watched{p.Metadata.Name, "agent " + name})
 			} else { // the Job replaces a pod that has failed
 				w.consider("agent "+name, p)

@@ -5,6 +5,13 @@
 // has a probe, which reports the CPU time of the pod's other processes. The coordinator's pod owns the brokers' pods,
 // so Kubernetes removes them with it.
 //
+// The probe also serves a Go broker's commit, and has resource limits if the broker has. A Secret holds a random key
+// for the agents.
+//
+// If a machine has room for only one pod of a pair, new pods avoid that machine within 15 s. A rejected request, or a
+// broker that exits at its first start, is reported within a minute. A pod that ends later is reported within 2
+// minutes.
+//
 // The package uses five requests of the Kubernetes API. The official client would more than double the size of dyno.
 //
 // Read next: deployment.go, then template.go and placement.go.

@@ -73,8 +73,12 @@ func (p *pod) failure() (why, exited string) {
 
 // running reports whether all containers of the pod run.
 func (p *pod) running() bool {
-	return p.removal() == "" && p.Status.PodIP != "" && len(p.Status.ContainerStatuses) > 0 &&
-		!slices.ContainsFunc(p.Status.ContainerStatuses, func(c containerStatus) bool { return c.State.Running == nil })
+	if p.removal() != "" || p.Status.PodIP == "" {
+		return false
+	}
+	containers := p.Status.ContainerStatuses
+	notRunning := func(c containerStatus) bool { return c.State.Running == nil }
+	return len(containers) > 0 && !slices.ContainsFunc(containers, notRunning)
 }
 
 // obstacle returns what keeps the pod from starting, but may go away: a failed pull is retried, and an autoscaler may

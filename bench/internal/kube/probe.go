@@ -38,7 +38,8 @@ func ServeProbe(ctx context.Context) error {
 	server := httplimit.NewServer(mux)
 	server.Addr = net.JoinHostPort(ip, probePort)
 	defer context.AfterFunc(ctx, func() { _ = server.Close() })()
-	if err := server.ListenAndServe(); ctx.Err() == nil {
+	err := server.ListenAndServe()
+	if ctx.Err() == nil {
 		return err
 	}
 	return nil

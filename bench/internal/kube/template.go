@@ -161,7 +161,9 @@ func (t *template) render(j *job, i *instance, shareMachines bool, crowded []str
 		"cluster-autoscaler.kubernetes.io/safe-to-evict": "false"}
 	maps.Copy(annotations, t.Metadata.Annotations)
 	maps.Copy(labels, t.Metadata.Labels)
-	labels[labelJob], labels[labelRole], labels[labelNode] = j.name, roleBroker, strconv.Itoa(i.node)
+	labels[labelJob] = j.name
+	labels[labelRole] = roleBroker
+	labels[labelNode] = strconv.Itoa(i.node)
 	spec := object{"automountServiceAccountToken": encode(false), "enableServiceLinks": encode(false)}
 	if j.account != "" {
 		spec["serviceAccountName"] = encode(j.account)
