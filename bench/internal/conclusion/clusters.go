@@ -110,7 +110,8 @@ func (v *Verdict) control() (text string, withheld bool) {
 // the control.
 func (v *Verdict) Conditions() []string {
 	lines := append(v.Clusters.Differences(), v.Clusters.placement()...)
-	if steadiness, _ := v.Clusters.steadiness(); v.Clusters.Images == nil {
+	if v.Clusters.Images == nil {
+		steadiness, _ := v.Clusters.steadiness()
 		lines = append(lines, "settling: "+steadiness)
 	}
 	if control, _ := v.control(); control != "" {

@@ -123,7 +123,9 @@ func DiskRows(run *record.Run) [][]string {
 			row := []string{ArmTitle(arm.Name), fmt.Sprint(i + 1)}
 			for c, form := range []string{"%.1f", "%.1f", "%.0f %%", "%.0f", "%.0f", "%.0f %%"} {
 				text := fmt.Sprintf(form, stats.Median(columns[c]))
-				if c == 2 && l.BytesPerSecond == 0 || c == 5 && l.IOPS == 0 {
+				noBandwidthLimit := c == 2 && l.BytesPerSecond == 0
+				noOperationLimit := c == 5 && l.IOPS == 0
+				if noBandwidthLimit || noOperationLimit {
 					text = "-"
 				}
 				row = append(row, text)

@@ -57,7 +57,10 @@ func Settle(run *record.Run, t Goal) record.Target {
 	}
 	switch {
 	case t.Worst:
-		t.Value, t.Low, t.High, t.Coverage = slices.Max(found), slices.Min(found), slices.Max(found), 1
+		t.Value = slices.Max(found)
+		t.Low = slices.Min(found)
+		t.High = slices.Max(found)
+		t.Coverage = 1
 		t.Result = oneSided(!broken && t.High <= t.AtMost && len(found) >= WorstReps, broken || t.High > t.AtMost)
 	case t.Coverage < Confidence:
 		t.Result = record.Unclear // too few repetitions to decide

@@ -46,7 +46,8 @@ func floorText(run *record.Run) string {
 		if arm == nil {
 			continue
 		}
-		if dyno, floor := arm.Values(r.quantity), arm.Values(floorPrefix+r.quantity); len(dyno) > 0 && len(floor) > 0 {
+		dyno, floor := arm.Values(r.quantity), arm.Values(floorPrefix+r.quantity)
+		if len(dyno) > 0 && len(floor) > 0 {
 			ratios = append(ratios, fmt.Sprintf(r.words, stats.Median(dyno)/stats.Median(floor)))
 		}
 	}

@@ -199,12 +199,15 @@ func requestedRate(r *loadgen.Result) float64 {
 	if r.Response == nil { // At acks 0, no record is censored.
 		due += d.Unsent + failedRecords(r)
 	}
+	constantRate := c.Profile.Arrivals == loadgen.Uniform && c.Profile.Curve == nil
+	endedEarly := d.Interrupted || d.Failure != "" || d.Stopped != ""
+	hasBacklog := d.Consumption != nil && d.Consumption.Backlog != nil
 	switch {
-	case c.Rate == 0 || c.Profile.Arrivals == loadgen.Uniform && c.Profile.Curve == nil || due == 0:
+	case c.Rate == 0 || constantRate || due == 0:
 		return c.Rate
-	case (d.Interrupted || d.Failure != "" || d.Stopped != "" || c.UntilStopped) && d.Window > 0:
+	case (endedEarly || c.UntilStopped) && d.Window > 0:
 		return float64(due) / d.Window.Seconds()
-	case c.Duration == 0 || c.UntilSteady || d.Consumption != nil && d.Consumption.Backlog != nil:
+	case c.Duration == 0 || c.UntilSteady || hasBacklog:
 		return c.Rate
 	}
 	return float64(due) / c.Duration.Seconds()

@@ -60,7 +60,8 @@ func changesOf(now, then *record.Run) (list []change) {
 		for _, name := range []string{"throughput", "response_p99", "broker_cpu", ValueDiskTraffic} {
 			a, b := arm.Values(name), old.Values(name)
 			given := name == "throughput" && len(arm.Values("offered")) > 0
-			if given || len(a) == 0 || len(b) == 0 || stats.Median(b) == 0 {
+			measuredInBoth := len(a) > 0 && len(b) > 0
+			if given || !measuredInBoth || stats.Median(b) == 0 {
 				continue
 			}
 			unit := unitOf(now, name)

@@ -47,7 +47,8 @@ func Scalings(run *record.Run) []Scaling {
 		arm := &run.Arms[i]
 		n, err := strconv.Atoi(arm.Params[ParamProducers])
 		each := arm.Values("throughput")
-		if err != nil || arm.Params[ParamPath] == "" || len(each) == 0 || stats.Median(each) <= 0 {
+		hasParams := err == nil && arm.Params[ParamPath] != ""
+		if !hasParams || len(each) == 0 || stats.Median(each) <= 0 {
 			continue
 		}
 		where := fmt.Sprintf("%s node(s), %s B, %s partition(s)", arm.Params["nodes"], arm.Params["size"],

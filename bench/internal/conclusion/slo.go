@@ -54,7 +54,8 @@ func ParseQuantileLimit(text string) (name string, atMost time.Duration, err err
 	name, operator, value := splitLimit(text)
 	name = strings.Replace(name, "p99.", "p99", 1) // p99.9 is p999
 	atMost, err = time.ParseDuration(value)
-	if percentileOf(name) == 0 || err != nil || atMost <= 0 || !slices.Contains(upperBounds, operator) {
+	isPositiveTime := err == nil && atMost > 0
+	if percentileOf(name) == 0 || !isPositiveTime || !slices.Contains(upperBounds, operator) {
 		return "", 0, errors.New("want QUANTILE=TIME, such as p99=10ms; quantiles are p50, p75, p90, p95, p98, p99, " +
 			"p99.5, p99.9, p99.95, p99.99, p99.999 and max")
 	}
@@ -99,7 +100,8 @@ func parseLimit(text string) (Limit, error) {
 	}
 	switch name {
 	case "rate":
-		if err != nil || !(l.Limit > 0 && l.Limit <= 1) || !slices.Contains(lowerBounds, operator) {
+		isShare := err == nil && l.Limit > 0 && l.Limit <= 1
+		if !isShare || !slices.Contains(lowerBounds, operator) {
 			return l, errors.New("want a share of the requested rate between 0 and 1, such as rate=0.99")
 		}
 	case "errors", "lost", "duplicated", "reordered", "lag":
@@ -108,8 +110,11 @@ func parseLimit(text string) (Limit, error) {
 		} else if operator == "<" {
 			l.Limit--
 		}
-		if err != nil || !upper || !(l.Limit >= 0 && l.Limit < math.MaxInt64) ||
-			percent && (l.Limit > 1 || name == "lag") || !percent && number != math.Floor(number) {
+		inRange := err == nil && l.Limit >= 0 && l.Limit < math.MaxInt64
+		badShare := percent && (l.Limit > 1 || name == "lag")
+		fractionalCount := !percent && number != math.Floor(number)
+		badValue := !inRange || badShare || fractionalCount
+		if badValue || !upper {
 			return l, fmt.Errorf("want the highest number of records, such as %s=0", name)
 		}
 	case "outage", "client-outage", "recovery", "in-sync":
@@ -137,20 +142,25 @@ func parseLimit(text string) (Limit, error) {
 func (l *Limit) unmeasurable(cfg *loadgen.Config) string {
 	kind, _, _ := strings.Cut(l.Figure, "_")
 	ofFaults := slices.Contains([]string{"outage", "client-outage", "recovery", "in-sync"}, kind)
+	ofConsumers := kind == "e2e" || kind == "lag"
+	needsProducers := !ofConsumers && kind != "recovery" && kind != "in-sync"
+	needsResponses := kind == "response" || ofFaults && kind != "in-sync"
+	consumes := cfg.Consumers != 0 || cfg.Groups != 0 || cfg.Pipeline.Topic != ""
+	verifies := cfg.Verify || cfg.VerifyLive || cfg.Pipeline.Topic != ""
 	switch {
 	case cfg.FromStart:
 		return "--read only measures the rate of reading"
-	case cfg.ConsumeOnly && kind != "e2e" && kind != "lag" && kind != "recovery" && kind != "in-sync":
+	case needsProducers && cfg.ConsumeOnly:
 		return "the load has no producers"
-	case (kind == "response" || ofFaults && kind != "in-sync") && cfg.Acks == loadgen.AcksNone:
+	case needsResponses && cfg.Acks == loadgen.AcksNone:
 		return "with --acks 0, brokers send no responses"
 	case ofFaults && len(cfg.Faults) == 0:
 		return "the load has no fault; add --at"
 	case kind == "rate" && cfg.Rate == 0:
 		return "the load requests no rate; add --rate"
-	case (kind == "e2e" || kind == "lag") && cfg.Consumers == 0 && cfg.Groups == 0 && cfg.Pipeline.Topic == "":
+	case ofConsumers && !consumes:
 		return "the load has no consumers; add --consumers or --groups"
-	case slices.Contains(harms, kind) && !cfg.Verify && !cfg.VerifyLive && cfg.Pipeline.Topic == "":
+	case slices.Contains(harms, kind) && !verifies:
 		return "the load verifies no records; add --verify"
 	}
 	return ""

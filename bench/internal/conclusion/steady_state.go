@@ -89,7 +89,8 @@ func addSteadyState(a *Answer, run, last *record.Run) {
 		return
 	}
 	about := "written plus read per payload byte and replica"
-	if raw, payload := full.Values(ValueDiskWrite), full.Values("bandwidth"); len(raw) > 0 && len(payload) > 0 {
+	raw, payload := full.Values(ValueDiskWrite), full.Values("bandwidth")
+	if len(raw) > 0 && len(payload) > 0 {
 		about += fmt.Sprintf("; the replicas store %s MB/s, and the disk's raw write rate is %s MB/s",
 			Grouped(stats.Median(payload)*number(run.Config["rf"])), Grouped(stats.Median(raw)))
 	}

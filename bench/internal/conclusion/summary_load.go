@@ -20,7 +20,7 @@ func (l *JudgedLimit) Word() string {
 
 // LoadAnswer summarizes a load.
 func LoadAnswer(r *loadgen.Result, o *LoadOutcome) Answer {
-	a := Answer{}
+	var a Answer
 	settings := LoadSettings(r)
 	figures := LoadFigures(r)
 	pace := map[string]string{"open": "at " + Grouped(number(settings["rate"])) + " records/s",

@@ -191,7 +191,9 @@ func (s *section) finding(run *record.Run, v *conclusion.Verdict, i int) {
 	for _, of := range [][2]string{{"blocks", ""}, {"confirmation", "confirm-"}, {"base vs. base", "null-"}} {
 		if vs := blockChanges(run, v, of[1], unit); len(vs) > 0 {
 			r := draw.Row{Name: v.Named(of[0]), Hue: len(st.Rows), Dots: vs}
-			r.Low, r.Mid, r.High = slices.Min(vs), stats.Median(vs), slices.Max(vs)
+			r.Low = slices.Min(vs)
+			r.Mid = stats.Median(vs)
+			r.High = slices.Max(vs)
 			st.Rows = append(st.Rows, r)
 		}
 	}
@@ -199,7 +201,9 @@ func (s *section) finding(run *record.Run, v *conclusion.Verdict, i int) {
 	st.Text = fmt.Sprintf("%d blocks.", len(blocks.Dots))
 	if d.Look > 0 { // otherwise there is no estimate
 		low, high := conclusion.IntervalOf(f, by)
-		blocks.Low, blocks.Mid, blocks.High = 100*low, 100*conclusion.Relative(by, f.Change), 100*high
+		blocks.Low = 100 * low
+		blocks.Mid = 100 * conclusion.Relative(by, f.Change)
+		blocks.High = 100 * high
 		blocks.Note = conclusion.IntervalText(f, by) + ": " + conclusion.FindingWord(f)
 		st.Text += fmt.Sprintf(" At this noise level, a change of %s is detected in 95 of 100 comparisons.",
 			conclusion.LimitText(by, f.Detectable))

@@ -82,7 +82,8 @@ func (p *page) arms() (section, error) {
 func (p *page) strips(b *block, latency bool) []draw.Figure {
 	var out []draw.Figure
 	for _, u := range shownUnits(p.Run) {
-		if b.has(u.Name) && (len(out) == 0 || latency && u.Name == "response_p99") {
+		wanted := len(out) == 0 || latency && u.Name == "response_p99"
+		if b.has(u.Name) && wanted {
 			out = append(out, p.strip(b, u))
 		}
 	}
@@ -102,7 +103,9 @@ func (p *page) strip(b *block, u record.Unit) draw.Figure {
 		}
 		iv := stats.MedianInterval(vs, conclusion.Confidence)
 		r := draw.Row{Name: b.shortName(arm), Hue: p.armHue(arm, i), Dots: vs}
-		r.Low, r.Mid, r.High = iv.Low, stats.Median(vs), iv.High
+		r.Low = iv.Low
+		r.Mid = stats.Median(vs)
+		r.High = iv.High
 		r.Note = repsText(r)
 		words = append(words, r.Name+" "+r.Note)
 		st.Rows = append(st.Rows, r)

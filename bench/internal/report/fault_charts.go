@@ -41,7 +41,8 @@ func faultCharts(run *record.Run) (charts []chart) {
 			rep, line := reps[(len(reps)-1)/2], systems[arm.Params[conclusion.ParamSystem]]
 			line.Line, length = true, max(length, rep.Values[conclusion.ValueFaultTime]/1e9)
 			for i, p99 := range rep.Series[conclusion.SeriesP99] {
-				if second := float64(i) - rep.Values[conclusion.ValueQuietTime]/1e9; p99 > 0 {
+				if p99 > 0 {
+					second := float64(i) - rep.Values[conclusion.ValueQuietTime]/1e9
 					line.Points = append(line.Points, draw.Point{X: second + 0.5, Y: p99 / 1e6})
 				}
 			}

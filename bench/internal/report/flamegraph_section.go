@@ -127,7 +127,8 @@ func differences(title, was, is string, then, now [][2]string) draw.Table {
 	}
 	seen, same := map[string]bool{}, 0
 	for _, r := range slices.Concat(now, then) {
-		switch before, after := valueIn(then, r[0]), valueIn(now, r[0]); {
+		before, after := valueIn(then, r[0]), valueIn(now, r[0])
+		switch {
 		case seen[r[0]]:
 		case before == after:
 			same++

@@ -113,7 +113,8 @@ func stairs(steps []loadgen.ReplicaStep, end float64, count func(loadgen.Replica
 	last := count(steps[0])
 	points = append(points, draw.Point{Y: float64(last)})
 	for _, step := range steps {
-		if at, n := min(float64(step.At)/1e9, end), count(step); n != last {
+		if n := count(step); n != last {
+			at := min(float64(step.At)/1e9, end)
 			points = append(points, draw.Point{X: at, Y: float64(last)}, draw.Point{X: at, Y: float64(n)})
 			last = n
 		}

@@ -111,7 +111,9 @@ func loadPercentiles(loads []*loadDir) draw.Plot {
 	for run, l := range loads {
 		for i, q := range []*loadgen.Quantiles{l.Response, l.Service, l.Delay, l.E2E} {
 			name, h := latencyNames[i], l.hists[latencyNames[i]]
-			if q == nil || h == nil || h.TotalCount() == 0 || len(loads) > 1 && (name == "service" || name == "delay") {
+			measured := q != nil && h != nil && h.TotalCount() != 0
+			omitted := len(loads) > 1 && (name == "service" || name == "delay")
+			if !measured || omitted {
 				continue
 			}
 			if len(loads) > 1 {

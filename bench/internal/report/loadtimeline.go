@@ -90,7 +90,8 @@ func loadTimeline(loads []*loadDir) *draw.Timeline {
 		for run, l := range loads {
 			for i, tr := range panel.traces {
 				points := l.points(tr)
-				if len(loads) > 1 && i > 0 || len(points) == 0 || !l.shows(tr) {
+				omitted := len(loads) > 1 && i > 0 // a comparison of loads shows only the first trace of each panel
+				if omitted || len(points) == 0 || !l.shows(tr) {
 					continue
 				}
 				if len(loads) > 1 {

@@ -132,7 +132,8 @@ func repeatComparison(run *record.Run) (lines []string) {
 		return nil // The configuration has an unknown format; do not print a wrong command.
 	}
 	line := "bin/dyno compare"
-	fixedLooks := !c.Rule.ByNoise && c.Rule.Sequential == nil && (len(c.Rule.Looks) > 1 || c.Rule.Nulls > 0)
+	adaptive := c.Rule.ByNoise || c.Rule.Sequential != nil
+	fixedLooks := !adaptive && (len(c.Rule.Looks) > 1 || c.Rule.Nulls > 0)
 	if fixedLooks && c.Experiment == "" {
 		line = "bin/dyno gate --lane t" // Every version of dyno accepts this form.
 	}
