@@ -76,7 +76,9 @@ func serveKafka(ctx context.Context, args []string, diagnostics io.Writer) (err 
 		return err
 	}
 	n.Controllers = strings.Split(*controllers, ",")
-	if n.Dir == "" || n.Client == "" || *controllers == "" || n.ID < 1 || n.ID > len(n.Controllers) {
+	hasRequiredFlags := n.Dir != "" && n.Client != "" && *controllers != ""
+	idInRange := n.ID >= 1 && n.ID <= len(n.Controllers)
+	if !hasRequiredFlags || !idInRange {
 		return fmt.Errorf("%w: serve needs --data, --kafka, --controllers, and a --node-id from 1 to the number of "+
 			"controllers", loadgen.ErrUsage)
 	}

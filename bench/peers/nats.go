@@ -76,7 +76,9 @@ func parseNats(args []string) (cfg natspeer.Config, err error) {
 		return cfg, err
 	}
 	f.Visit(func(g *flag.Flag) {
-		if v := g.Value.String(); g.Name != "warmup" && (v == "0" || v == "0s" || v == "") {
+		v := g.Value.String()
+		isZero := v == "0" || v == "0s" || v == ""
+		if isZero && g.Name != "warmup" {
 			err = fmt.Errorf("%w: --%s must be positive", loadgen.ErrUsage, g.Name)
 		}
 	})

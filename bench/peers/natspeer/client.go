@@ -282,7 +282,8 @@ func (refusal) Is(target error) bool { return target == loadgen.ErrRefused }
 
 // unanswered reports whether err leaves it unknown whether the server stored the message.
 func unanswered(err error) bool {
-	return errors.Is(err, nats.ErrDisconnected) || errors.Is(err, nats.ErrConnectionClosed) ||
-		errors.Is(err, nats.ErrTimeout) || errors.Is(err, jetstream.ErrAsyncPublishTimeout) ||
-		errors.Is(err, jetstream.ErrInvalidJSAck) || errors.Is(err, errNoAnswer)
+	disconnected := errors.Is(err, nats.ErrDisconnected) || errors.Is(err, nats.ErrConnectionClosed)
+	timedOut := errors.Is(err, nats.ErrTimeout) || errors.Is(err, jetstream.ErrAsyncPublishTimeout)
+	noValidAck := errors.Is(err, jetstream.ErrInvalidJSAck) || errors.Is(err, errNoAnswer)
+	return disconnected || timedOut || noValidAck
 }

@@ -114,7 +114,8 @@ func (s *servers) load(ctx context.Context, up []process.Node) (r Result, err er
 	var useErr error
 	cfg.Marked = func() {
 		now, err := readUse(up)
-		begun, used, useErr = used, now, errors.Join(useErr, err)
+		begun, used = used, now
+		useErr = errors.Join(useErr, err)
 	}
 	got, err := loadgen.Run(ctx, cfg)
 	if err = errors.Join(err, useErr); err != nil {
