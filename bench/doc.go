@@ -51,12 +51,53 @@
 //
 // The packages are layered. /check/lint/imports_test.go has their order.
 //
+// # Lengths of comparisons
+//
+// With --long, dyno's commits need 11 blocks, or 17 if the first 11 are noisy. The microbenchmarks need 12 to 20.
+// Clusters and the commits of another broker need 12, 24 or 48 blocks, and clusters need 16 to confirm a regression.
+//
+// Before clusters are measured, the load of each must be level for half of --settle, within limits of 15 and 60 s. The
+// control compares the two runs of A in each block. With --long, nine more blocks at random positions run A against A.
+// With --blocks, there is one such block for every five blocks, and at least three.
+//
+// Images use the rule for the commits of another broker, for up to 12 minutes, but for at least four starts if the
+// verdict is unclear.
+//
+// # Profiles after a FAIL
+//
+// After a FAIL in latency or throughput, half of the profiled runs take fgprof's wall-clock profile and Go's block and
+// mutex profiles instead of a CPU profile. fgprof samples 99 times per second, and less often on a busy machine.
+//
 // # Measurement design
 //
 // A fixed-rate load generator shares the CPUs with the brokers, and runs at a higher priority than they do
 // (PriorityNice in internal/process). Otherwise the generator falls behind its schedule, which invalidates the run.
 // Many runs were invalid at normal priority (see the result 20261127.17-latency-throughput), and none at the higher
 // priority (20261127.18-latency-throughput-part). A generator on a dedicated machine does not need the higher priority.
+//
+// The sustained experiment measures the disk's raw rate by overwriting a file with direct I/O, with a sync after every
+// 4 MiB, which is the WAL's largest frame without a backlog. With one sync at the end, the rate can be twice as high
+// (disk_unsynced_rate), and a result without that field uses the unsynced rate. Like the WAL, the measurement writes
+// from huge pages. fio needs GLIBC_TUNABLES=glibc.malloc.hugetlb=1 and --iomem_align=4194304 to match it.
+//
+// Client settings are tried for 4 s each, and Kafka gets three rounds of these trials after a warm-up of 30 s. An
+// everyday write load warms up for a sixth of its duration and for at least 3 s, and Kafka's ProducerPerformance warms
+// up three times as long. thousand-partitions, low-memory and the set base have their own clusters. A target on
+// overload is not decided if the brokers do not export one of its counters.
+//
+// The disk experiment turns the scrub off in beside, cold and commits, unless the scrub is the measured work. The scrub
+// then runs without its rate cap, and is measured from 12 s after a restart. A consumer, the scrub, a catch-up and a
+// move count with the bytes of their progress. Compaction counts with all disk traffic that is not the producers'.
+//
+// In the faults experiment, the broker gets 1 s of the 2 s for which the producer waits for a frozen node. After a
+// timeout, the producer does not connect to that broker for 1 s; see internal/lab/request_timeout.go.
+//
+// In the maximum rate search, consumers have fallen behind if the median end-to-end latency exceeds the median response
+// time by more than 5 % of the trial's length. If the search cannot raise a retention.bytes that a trial would exceed,
+// it verifies that trial during its load.
+//
+// A repetition of make claims warms up for 0.5 s, and compares the replicas at its end. It is invalid if the brokers'
+// counts of polls, proposals and syncs do not fit the configuration.
 //
 // The acks experiment simulates a power cut by running three nodes in one process. Each node has an in-memory disk that
 // keeps all synced data and a seeded random part of the unsynced data. kill -9 cannot simulate a power cut, because it

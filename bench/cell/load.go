@@ -202,9 +202,10 @@ func (s *LoadSpec) run(ctx context.Context, cfg loadgen.Config, stopped <-chan s
 		run = loadgen.Read
 	}
 	res, err := run(running, cfg)
+	hasVerification := res != nil && res.Detail.Verification != nil
+	onlyIncomplete := errors.Is(err, loadgen.ErrIncomplete) && !errors.Is(err, loadgen.ErrUnreachable)
 	switch {
-	case errors.Is(err, loadgen.ErrIncomplete) && res != nil && res.Detail.Verification != nil && ctx.Err() == nil &&
-		!errors.Is(err, loadgen.ErrUnreachable):
+	case onlyIncomplete && hasVerification && ctx.Err() == nil:
 		err = nil // only the consumers fell behind, which the result shows
 	case errors.Is(err, loadgen.ErrUnreachable), errors.Is(err, loadgen.ErrNothingAcked),
 		errors.Is(err, loadgen.ErrIncomplete):

@@ -90,8 +90,9 @@ func (spec *RawSpec) prepare() (*os.File, error) {
 	if err == nil {
 		err = f.Sync()
 	}
-	if cerr := f.Close(); err == nil {
-		err = cerr
+	closeErr := f.Close()
+	if err == nil {
+		err = closeErr
 	}
 	if err == nil {
 		err = os.Rename(made, spec.path())

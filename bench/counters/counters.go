@@ -191,7 +191,9 @@ func Read(r io.Reader) (*Set, error) {
 	seen := map[string]bool{}
 	for i := range s.Counters {
 		c := &s.Counters[i]
-		if _, ok := c.Metric(); !ok || c.Records <= 0 || c.Count < 0 || seen[c.Name] {
+		_, known := c.Metric()
+		inRange := c.Records > 0 && c.Count >= 0
+		if !known || !inRange || seen[c.Name] {
 			return nil, fmt.Errorf("%w: counter %q is unknown, duplicated or out of range (count %d, %d records)",
 				ErrSet, c.Name, c.Count, c.Records)
 		}
@@ -232,8 +234,9 @@ func Merge(sets []*Set) (*Set, []Unequal, error) {
 	out.Counters = nil
 	var bad []Unequal
 	for _, s := range sets[1:] {
-		if s.Workload != first.Workload || s.Go != first.Go || s.Arch != first.Arch || s.Commit != first.Commit ||
-			len(s.Counters) != len(first.Counters) {
+		sameBuild := s.Go == first.Go && s.Arch == first.Arch && s.Commit == first.Commit
+		sameWorkload := s.Workload == first.Workload && len(s.Counters) == len(first.Counters)
+		if !sameBuild || !sameWorkload {
 			return nil, nil, fmt.Errorf("%w: the sets come from different replays", ErrSet)
 		}
 	}

@@ -28,9 +28,11 @@ func Run(ctx context.Context, command []string) (*Set, error) {
 	cmd.Stdout, cmd.Stderr = &out, &stderr
 	// Override the runtime's debug settings, because tracing and checks change allocation and scheduling.
 	cmd.Env = append(os.Environ(), "GODEBUG=", "GOGC=off", "GOMEMLIMIT=off", "GOTRACEBACK=single")
-	if err := cmd.Run(); ctx.Err() != nil {
+	err := cmd.Run()
+	if ctx.Err() != nil {
 		return nil, ctx.Err() // the cancellation killed the process
-	} else if err != nil {
+	}
+	if err != nil {
 		for line := range bytes.Lines(stderr.Bytes()) {
 			if reason, ok := bytes.CutPrefix(line, []byte(FailurePrefix)); ok {
 				return nil, fmt.Errorf("%w: %s", ErrWorkload, bytes.TrimSpace(reason))

@@ -85,7 +85,9 @@ func newIndexLine(e Entry) indexLine {
 	l.Started = &r.Started
 	l.Seconds = r.Seconds
 	l.Commit = r.Commit.Hash
-	l.Fingerprint, l.Verdict, l.Text = r.Environment.Fingerprint, r.Verdict.Result, r.Verdict.Text
+	l.Fingerprint = r.Environment.Fingerprint
+	l.Verdict = r.Verdict.Result
+	l.Text = r.Verdict.Text
 	for _, t := range r.Verdict.Targets {
 		l.Targets[t.Result]++
 	}
@@ -149,8 +151,11 @@ func Latest(root, name, fingerprint string, like func(*Run) bool) (*Entry, error
 	}
 	for i := len(entries) - 1; i >= 0; i-- {
 		e := entries[i]
-		if e.Err == nil && e.Name() == name && e.Run.Verdict.Result == OK &&
-			e.Run.Environment.Fingerprint == fingerprint && (like == nil || like(e.Run)) {
+		if e.Err != nil || e.Name() != name {
+			continue
+		}
+		usable := e.Run.Verdict.Result == OK && e.Run.Environment.Fingerprint == fingerprint
+		if usable && (like == nil || like(e.Run)) {
 			return &e, nil
 		}
 	}

@@ -149,8 +149,9 @@ func Forget(dir string, names ...string) error {
 	var errs []error
 	for _, name := range names {
 		path := filepath.Join(dir, name)
-		if err := unix.Unlink(path); err != nil && !errors.Is(err, fs.ErrNotExist) && err != unix.ENOTDIR &&
-			err != unix.EISDIR {
+		err := unix.Unlink(path)
+		notAFile := errors.Is(err, fs.ErrNotExist) || err == unix.ENOTDIR || err == unix.EISDIR
+		if err != nil && !notAFile {
 			errs = append(errs, fmt.Errorf("remove %s: %w", path, err))
 		}
 	}

@@ -83,7 +83,10 @@ func buildCompaction(cfg lab.ExperimentConfig) lab.Experiment {
 func addTable(p *sustainedPlan) {
 	const row = "table"
 	setup := eightPartitions(3)
-	setup.Partitions, setup.Compacted, setup.Keyed, setup.Keys = 1, true, true, int(p.scaled(2_000_000))
+	setup.Partitions = 1
+	setup.Compacted = true
+	setup.Keyed = true
+	setup.Keys = int(p.scaled(2_000_000))
 	setup.BudgetBytes, setup.SegmentBytes = gib, 32*conclusion.Mib
 	s := p.load(setup, 0, scenario.Client{Producers: 1})
 	p.E.Config["title_"+row] = fmt.Sprintf("3 nodes, one partition with %s keys", conclusion.Grouped(float64(s.Keys)))

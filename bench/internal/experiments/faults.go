@@ -151,7 +151,7 @@ func prepareFaults(e *lab.Experiment, opt *lab.Options, cfg lab.ExperimentConfig
 	limits := cmp.Or(opt.Disk, limiteddisk.Cloud)
 	noDisks := limits.Check()
 	noNetwork := limitednet.Check()
-	noKafka := error(nil)
+	var noKafka error
 	if noDisks == nil {
 		opt.Disk, e.Config["disk_slow"] = limits, scenario.SlowDisk(limits).String()
 	}

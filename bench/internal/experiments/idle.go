@@ -71,7 +71,9 @@ func buildIdle(cfg lab.ExperimentConfig) lab.Experiment {
 // idleCells adds each configuration to the plan. For configurations with many partitions, it also arranges for the
 // memory per replica to be computed. The first configuration must have no partitions.
 func idleCells(p *scenario.Plan, configs []idleConfig) (window, quiet time.Duration, reps int) {
-	window, quiet, reps = scenario.IdleWindow, scenario.IdleQuiet, p.Cfg.Once(conclusion.PlainReps)
+	window = scenario.IdleWindow
+	quiet = scenario.IdleQuiet
+	reps = p.Cfg.Once(conclusion.PlainReps)
 	if p.Cfg.Quick {
 		window, quiet = 2*time.Second, scenario.IdleQuickQuiet
 	}
@@ -112,8 +114,9 @@ func deriveReplicaMemory(run *record.Run, configs []idleConfig) {
 		for _, rep := range with.Repetitions {
 			for _, bare := range without.Repetitions {
 				v, ok := rep.Values["rss"]
-				if base, known := bare.Values["rss"]; ok && known && bare.Number == rep.Number &&
-					bare.Status == record.OK {
+				base, known := bare.Values["rss"]
+				isBaseline := known && bare.Number == rep.Number && bare.Status == record.OK
+				if ok && isBaseline {
 					rep.Values["rss_per_replica"] = (v - base) / float64(a.partitions)
 				}
 			}

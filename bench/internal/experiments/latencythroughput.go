@@ -64,7 +64,9 @@ func buildLatency(cfg lab.ExperimentConfig) lab.Experiment {
 	}
 	p.E.Config["shares_percent"] = fmt.Sprint(shares)
 	p.E.Config["maximum_is"] = "the median throughput of the system's probe configuration, which runs first"
-	p.E.Config["slo"], p.E.Config["slo_width"], p.E.Config["slo_bad"] = ratesearch.SloText(kneeSLO), kneeWidth, kneeBad
+	p.E.Config["slo"] = ratesearch.SloText(kneeSLO)
+	p.E.Config["slo_width"] = kneeWidth
+	p.E.Config["slo_bad"] = kneeBad
 	s := scenario.Shape{SizeBytes: conclusion.Kib, Partitions: process.DefaultPartitions}
 	p.Dyno(probeName("dyno"), "probe", s, cfg.Plain(), nil).First = true
 	p.Nats(probeName("nats"), "probe", scenario.NatsAlways, s, cfg.Plain()).First = true

@@ -140,7 +140,8 @@ func buildDisk(cfg lab.ExperimentConfig) lab.Experiment {
 		}
 		// Each offload syncs the index of every partition. This budget causes twice the default's offloads, and a
 		// window covers the time from one offload to the next.
-		if many := sorting; !cfg.Quick {
+		if !cfg.Quick {
+			many := sorting
 			many.Partitions = scenario.ManyPartitions
 			many.BudgetBytes = 2 * gib
 			many.Window = d.Window * 3 / 2

@@ -50,7 +50,7 @@ func buildRecovery(cfg lab.ExperimentConfig) lab.Experiment {
 	fill := int64(128 * conclusion.Kib)
 	if cfg.Quick {
 		kills = 2
-		many = many / 10
+		many /= 10
 		fill = 4 * conclusion.Kib
 	}
 	headline, plain := cfg.Once(process.DefaultRepetitions), cfg.Once(conclusion.PlainReps)

@@ -162,10 +162,13 @@ func (p *sustainedPlan) addEveryday(row everydayRow, system string, fixtures map
 	}
 	e := p.everydayLoad(row, system)
 	c := p.add(row.name, system, e.Sustained, 0, e.Measure(row.load))
-	c.Fixture, c.Set, c.Repetitions = fixtures[base.Setup], cmp.Or(row.set, "everyday"), p.Cfg.Once(3)
+	c.Fixture = fixtures[base.Setup]
+	c.Set = cmp.Or(row.set, "everyday")
+	c.Repetitions = p.Cfg.Once(3)
 	c.Params["set"], c.Params["retention-bytes"] = c.Set, "-1"
 	var grown int64
-	if length := e.Warmup + e.Duration; e.Rate > 0 {
+	length := e.Warmup + e.Duration
+	if e.Rate > 0 {
 		c.Params["rate"] = strconv.FormatFloat(e.Rate, 'f', -1, 64)
 		grown = int64(e.Rate*length.Seconds()) * int64(e.Nodes*e.RecordBytes)
 	} else if e.Consumers == 0 {

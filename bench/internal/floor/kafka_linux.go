@@ -79,7 +79,8 @@ func (n *node) handle(c *client, frame []byte) (err error) {
 		c.replies = append(c.replies, r)
 		return nil
 	}
-	if !known || !header.Ok() || version < served[0] || version > served[1] {
+	isServed := known && version >= served[0] && version <= served[1]
+	if !isServed || !header.Ok() {
 		return errNotServed
 	}
 	request := key.Request()

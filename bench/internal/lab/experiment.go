@@ -81,8 +81,8 @@ type Cell struct {
 // named reports whether the list contains the configuration's full name, its Set or its family, which is the part
 // before the slash.
 func (c *Cell) named(list []string) bool {
-	return slices.Contains(list, c.family()) || slices.Contains(list, c.Arm) ||
-		c.Set != "" && slices.Contains(list, c.Set)
+	setNamed := c.Set != "" && slices.Contains(list, c.Set)
+	return setNamed || slices.Contains(list, c.family()) || slices.Contains(list, c.Arm)
 }
 
 func (c *Cell) family() string {
@@ -244,7 +244,8 @@ func (e *Experiment) Mixed(dyno, child []string) (string, error) {
 	}
 	var own []string
 	for _, c := range e.Cells {
-		if !c.NeedsDyno && !c.NeedsPeers && !c.reused && !slices.Contains(own, c.family()) {
+		measuresOwnBinary := !c.NeedsDyno && !c.NeedsPeers && !c.reused
+		if measuresOwnBinary && !slices.Contains(own, c.family()) {
 			own = append(own, c.family())
 		}
 	}

@@ -98,8 +98,10 @@ func (g *Generator) observe(ctx context.Context, pid int, report json.RawMessage
 	}
 	g.reports = append(g.reports, s)
 	open := g.samples.Last().Phase == "measure" // the measurement window has its first sample, but not its last
-	if g.sampling == SampleKernel && s.Phase != "drain" ||
-		g.sampling == sampleMetrics && (s.Phase == "measure" || s.Phase == "drain" && open) {
+	inWindow := s.Phase == "measure" || s.Phase == "drain" && open
+	kernelDue := g.sampling == SampleKernel && s.Phase != "drain"
+	metricsDue := g.sampling == sampleMetrics && inWindow
+	if kernelDue || metricsDue {
 		return g.sample(ctx, pid, s)
 	}
 	return nil
@@ -121,7 +123,8 @@ func (g *Generator) sample(ctx context.Context, pid int, s Sample) (err error) {
 	} else {
 		s.Brokers, err = g.cluster.Used()
 	}
-	if errors.Is(err, context.DeadlineExceeded) && len(g.samples) > 0 && !closing && ctx.Err() == nil {
+	maySkip := len(g.samples) > 0 && !closing
+	if maySkip && errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
 		return nil // One slow response from a saturated broker must not abort a ten-minute run.
 	}
 	if err != nil {

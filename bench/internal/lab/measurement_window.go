@@ -151,7 +151,8 @@ func (w Window) Values(recordBytes int) (map[string]float64, error) {
 	}
 	out := map[string]float64{"broker_rss": float64(w.Last().Brokers.Use.RssBytes)}
 	w.AddCPU(out)
-	if from, to := w[0].Brokers.Switches, w.Last().Brokers.Switches; to > from {
+	from, to := w[0].Brokers.Switches, w.Last().Brokers.Switches
+	if to > from {
 		out[conclusion.ValueSwitches] = float64(to-from) / records
 	}
 	for i := range min(brokerCPU, len(w.Last().Brokers.Each)) {

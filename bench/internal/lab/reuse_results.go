@@ -98,12 +98,14 @@ func (e *Experiment) reuse(run *record.Run, cfg ExperimentConfig) error {
 // copyFrom returns a Cell.Measure function that copies a repetition from an earlier run.
 func copyFrom(run *record.Run, arm *record.Arm) func(context.Context, *CellEnv) error {
 	return func(_ context.Context, b *CellEnv) error {
-		if then, now := run.Environment.Facts.Disk, b.Lab.Env.Facts.Disk; then != now {
-			return fmt.Errorf("%w: --with: %s was measured with --disk %q, not %q", process.ErrUsage, run.ID, then, now)
+		then, now := &run.Environment, &b.Lab.Env
+		if then.Facts.Disk != now.Facts.Disk {
+			return fmt.Errorf("%w: --with: %s was measured with --disk %q, not %q", process.ErrUsage, run.ID,
+				then.Facts.Disk, now.Facts.Disk)
 		}
-		if then, now := run.Environment.Fingerprint, b.Lab.Env.Fingerprint; then != now {
+		if then.Fingerprint != now.Fingerprint {
 			return fmt.Errorf("%w: --with: %s was measured on another machine or file system (fingerprint %s, want %s)",
-				process.ErrUsage, run.ID, then, now)
+				process.ErrUsage, run.ID, then.Fingerprint, now.Fingerprint)
 		}
 		if b.Lab.Opt.Record && !run.Commit.Exact() {
 			return fmt.Errorf("%w: --with: cannot record %s: its binary was not built from a clean commit",

@@ -42,7 +42,9 @@ func (t *Trial) Limit(storage Storage, base string) error {
 // PastBudget is like Limit, and also makes Load fill the brokers past these sizes and measure the steady state. The
 // records are verified during the load, because retention deletes them.
 func (t *Trial) PastBudget(storage Storage, base string) error {
-	t.Sustained, t.Spec.Live, t.Fill = true, true, storage.FillRecords(t.Spec.SizeBytes)
+	t.Sustained = true
+	t.Spec.Live = true
+	t.Fill = storage.FillRecords(t.Spec.SizeBytes)
 	return t.Limit(storage, base)
 }
 

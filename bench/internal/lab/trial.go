@@ -111,7 +111,8 @@ func (t *Trial) WithCluster(ctx context.Context, work func(context.Context, *pro
 		return err
 	}
 	err = c.WhileUp(ctx, func(ctx context.Context) error { return work(ctx, c) })
-	if stopErr := c.Stop(); err == nil {
+	stopErr := c.Stop()
+	if err == nil {
 		err = stopErr
 	}
 	return err

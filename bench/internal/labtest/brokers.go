@@ -240,7 +240,8 @@ const (
 // checkSettings returns an error unless the settings either equal FakeArm or select gRPC with TLS.
 func checkSettings(settings, transport, had string) error {
 	text, err := os.ReadFile(settings)
-	if err == nil && string(text) != FakeArm && (transport != "grpc" || !strings.Contains(string(text), "peer_tls")) {
+	selectsSecureGRPC := transport == "grpc" && strings.Contains(string(text), "peer_tls")
+	if err == nil && string(text) != FakeArm && !selectsSecureGRPC {
 		err = fmt.Errorf("unsupported settings %q for transport %q", text, transport)
 	}
 	return errors.Join(err, os.WriteFile(had, nil, 0o600))

@@ -31,7 +31,8 @@ func MountsBelow(dir string) (mounts []Mount) {
 	for _, m := range mountTable() {
 		number, isLoop := strings.CutPrefix(m.source, "/dev/loop")
 		device, _ := strconv.Atoi(number)
-		if isLoop && device >= firstDevice && device < firstDevice+devicesMax && IsBelow(m.dir, dir) {
+		isLabDevice := isLoop && device >= firstDevice && device < firstDevice+devicesMax
+		if isLabDevice && IsBelow(m.dir, dir) {
 			mounts = append(mounts, Mount{m.dir, device})
 		}
 	}
@@ -62,7 +63,8 @@ var unescape = strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\13
 func parseMounts(text string) (table []mountEntry) {
 	for line := range strings.Lines(text) {
 		left, right, _ := strings.Cut(line, " - ")
-		if head, tail := strings.Fields(left), strings.Fields(right); len(head) >= 5 && len(tail) >= 3 {
+		head, tail := strings.Fields(left), strings.Fields(right)
+		if len(head) >= 5 && len(tail) >= 3 {
 			table = append(table, mountEntry{unescape(head[3]), unescape(head[4]), tail[0], tail[1], tail[2]})
 		}
 	}

@@ -12,6 +12,12 @@
 // Both kinds also limit the writeback of the page cache. A disk may have only a few seconds of dirty pages, so that a
 // broker that never syncs reaches its steady state in a short run.
 //
+// The throttle has two gaps, which a queue disk does not have. With cgroups of version 2, it does not count the file
+// system's journal. With version 1 and outside the root cgroup, writeback has an allowance of its own, or no limit if a
+// container hides the root cgroup.
+//
+// The counts in a result cover the measurement window, or the whole repetition if a scenario has no single window.
+//
 // # Cleanup
 //
 // All settings belong to the loop device, and disappear when the device is removed. The kernel detaches the device and

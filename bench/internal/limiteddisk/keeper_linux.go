@@ -78,7 +78,9 @@ func startKeeper(argv []string, c *claim, image *os.File) (_ *keeper, err error)
 		return nil, err
 	}
 	defer childOut.Close()
-	cmd.Stdout, k.out, k.answers = childOut, out, json.NewDecoder(out)
+	cmd.Stdout = childOut
+	k.out = out
+	k.answers = json.NewDecoder(out)
 	if k.in, err = cmd.StdinPipe(); err == nil {
 		k.Process, err = proc.Launch("the keeper of the disk", cmd)
 	}

@@ -134,7 +134,8 @@ func (e *Environment) Cautions(other *Environment) []string {
 		{"CPU loop", other.Probes.CPULoopNs, e.Probes.CPULoopNs},
 	} {
 		then, now := p[1].(float64), p[2].(float64)
-		if then > 0 && now > 0 && (now/then > 1.5 || then/now > 1.5) {
+		measured := then > 0 && now > 0
+		if measured && (now/then > 1.5 || then/now > 1.5) {
 			out = append(out, fmt.Sprintf("%s took %.0f ns then, %.0f ns now", p[0], then, now))
 		}
 	}
@@ -231,7 +232,8 @@ func filesystemOf(dir string) (filesystem, error) {
 func mountLine(text, device string) (kind, options string, ok bool) {
 	left, right, found := strings.Cut(text, " - ")
 	head, tail := strings.Fields(left), strings.Fields(right)
-	if !found || len(head) < 6 || len(tail) < 3 || head[2] != device {
+	wellFormed := found && len(head) >= 6 && len(tail) >= 3
+	if !wellFormed || head[2] != device {
 		return "", "", false
 	}
 	var kept []string

@@ -94,8 +94,9 @@ func probeLoopback() (float64, error) {
 	}
 	ns, err := roundTrips(c)
 	c.Close()
-	if eerr := <-echo; err == nil {
-		err = eerr
+	echoErr := <-echo
+	if err == nil {
+		err = echoErr
 	}
 	return ns, err
 }

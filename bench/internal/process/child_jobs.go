@@ -95,8 +95,7 @@ func runJobs[T any](ctx context.Context, jobs []Job, began func(), turns *interl
 					err = fmt.Errorf("decode result of %s: %w", j.Name, err)
 				}
 			}
-			if err != nil && died != nil && ctx.Err() == nil && !errors.Is(err, ErrViolation) &&
-				!errors.Is(err, ErrNoSpace) && !errors.Is(err, ErrStart) {
+			if err != nil && died != nil && onlyDied(ctx, err) {
 				died[i] = err
 			} else if err != nil {
 				failed.Store(true)
@@ -114,6 +113,12 @@ func runJobs[T any](ctx context.Context, jobs []Job, began func(), turns *interl
 		return answers, nil // all results are present, so a later cancellation of ctx does not matter
 	}
 	return answers, context.Cause(ctx) // the first error, rather than the cancellations that it caused
+}
+
+// onlyDied reports whether a job's error means only that its child died, so that the other jobs can continue.
+func onlyDied(ctx context.Context, err error) bool {
+	concernsAllJobs := errors.Is(err, ErrViolation) || errors.Is(err, ErrNoSpace) || errors.Is(err, ErrStart)
+	return ctx.Err() == nil && !concernsAllJobs
 }
 
 // JobError is the error of a failed job. Index is the job's position in the list.

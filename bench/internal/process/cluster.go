@@ -142,10 +142,11 @@ func (c *Cluster) Stop() error {
 			wg.Go(func() { endings[i] = p.Stop(stopTimeout) })
 		}
 	}
-	if err := c.Up.Stop(stopTimeout); c.Restarted == nil || c.upChildren.Load() > 0 {
+	upErr := c.Up.Stop(stopTimeout)
+	if c.Restarted == nil || c.upChildren.Load() > 0 {
 		// If the lab has stopped every child of `dyno up`, then `dyno up` has already exited with an error. That error
 		// is ignored.
-		endings[len(c.Restarted)] = err
+		endings[len(c.Restarted)] = upErr
 	}
 	wg.Wait()
 	err := errors.Join(endings...)

@@ -110,7 +110,9 @@ func (f *Family) members() (found []procfs.ProcStat) {
 	var add func(procfs.ProcStat)
 	add = func(s procfs.ProcStat) {
 		if !member[s.PID] {
-			member[s.PID], f.seen[s.PID], found = true, s.Starttime, append(found, s)
+			member[s.PID] = true
+			f.seen[s.PID] = s.Starttime
+			found = append(found, s)
 			for _, child := range children[s.PID] {
 				add(child)
 			}

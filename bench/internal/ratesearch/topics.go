@@ -109,8 +109,12 @@ func (t *topics) retain(ctx context.Context, spec *lab.LoadSpec) bool {
 	need := t.busiestShare(ctx) * bytesPerSecond(spec) * (spec.Warmup + spec.Window).Seconds()
 	chosen := spec.Shape != nil && spec.Shape.TopicConfigs["retention.bytes"] != ""
 	for name, limit := range limits {
-		if float64(limit) < margin*need && (chosen || !slices.Contains(t.cluster.Created(), name) ||
-			t.cluster.SetRetention(ctx, name, int64(headroom*need)) != nil) {
+		tooSmall := float64(limit) < margin*need
+		if !tooSmall {
+			continue
+		}
+		mayRaise := !chosen && slices.Contains(t.cluster.Created(), name)
+		if !mayRaise || t.cluster.SetRetention(ctx, name, int64(headroom*need)) != nil {
 			return false
 		}
 	}

@@ -156,8 +156,9 @@ func onAgents(l *lab.Lab) loader {
 		}
 		cfg.Progress = l.Live(name)
 		r, err := l.Opt.Agents.Run(ctx, cfg)
-		behind := r != nil && r.Detail.Verification != nil && errors.Is(err, loadgen.ErrIncomplete) &&
-			!errors.Is(err, loadgen.ErrUnreachable) // only the consumers fell behind, which the result shows
+		hasVerification := r != nil && r.Detail.Verification != nil
+		onlyIncomplete := errors.Is(err, loadgen.ErrIncomplete) && !errors.Is(err, loadgen.ErrUnreachable)
+		behind := onlyIncomplete && hasVerification // only the consumers fell behind, which the result shows
 		switch {
 		case ctx.Err() != nil:
 			return nil, nil, ctx.Err()

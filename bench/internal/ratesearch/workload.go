@@ -64,7 +64,10 @@ func (c *Config) ReadWorkload(path string, given func(flag string) bool) (notes 
 		return nil, fmt.Errorf("%w: workload %s: commit-every has no effect without transactions", loadgen.ErrUsage,
 			path)
 	}
-	c.Partitions, c.Producers, c.Acks, c.Search.Seed = load.Partitions, load.Producers, load.Acks.String(), load.Seed
+	c.Partitions = load.Partitions
+	c.Producers = load.Producers
+	c.Acks = load.Acks.String()
+	c.Search.Seed = load.Seed
 	c.shape, c.RecordBytes = cell.ShapeOf(&load), meanValueBytes(&load.Workload)
 	c.workload = workload{rate: rate, peak: math.Round(1e3*peak*rate) / 1e3, commitEvery: load.CommitEvery,
 		isolation: load.Isolation}
@@ -84,7 +87,13 @@ func (c *Config) readFile(path string, given func(flag string) bool,
 		load.Rate = 1
 	}
 	notes, err = loadgen.ReadWorkload(path, &load, func(flag string) bool {
-		return flag == "duration" || flag == "warmup" || flag == "rate" && skipPace || given != nil && given(flag)
+		switch {
+		case flag == "duration", flag == "warmup":
+			return true
+		case flag == "rate" && skipPace:
+			return true
+		}
+		return given != nil && given(flag)
 	})
 	return load, notes, err
 }
@@ -165,7 +174,9 @@ func (c *Config) validateShape() error {
 		return fmt.Errorf("%w: workload: %s", process.ErrUsage,
 			strings.TrimPrefix(err.Error(), loadgen.ErrUsage.Error()+": "))
 	}
-	switch p, period := load.Profile, cmp.Or(load.Profile.BurstPeriod, time.Second); {
+	p := load.Profile
+	period := cmp.Or(p.BurstPeriod, time.Second)
+	switch {
 	case p.Arrivals == loadgen.Step:
 		return fmt.Errorf("%w: arrivals: step varies the rate, but a trial tests one rate", process.ErrUsage)
 	case p.Arrivals == loadgen.Burst && (c.Trial%period != 0 || c.Confirm%period != 0):
@@ -184,7 +195,9 @@ func (c *Config) describeShape(m map[string]any) {
 	}
 	raw, _ := json.Marshal(h) // validateShape has rejected the numbers that JSON cannot encode
 	m["workload"] = fmt.Sprintf("%.8x", sha256.Sum256(raw))
-	m["topics"], m["groups"], m["consumers"] = max(h.Topics, 1), h.Groups, cmp.Or(h.Consumers, min(h.Groups, 1))
+	m["topics"] = max(h.Topics, 1)
+	m["groups"] = h.Groups
+	m["consumers"] = cmp.Or(h.Consumers, min(h.Groups, 1))
 	m["compression"], m["linger_ms"] = cmp.Or(h.Compression, "none"), 1000*h.Linger.Seconds()
 	m["arrivals"] = string(cmp.Or(h.Profile.Arrivals, loadgen.Uniform))
 	if h.Client.StickyBytes > 0 {

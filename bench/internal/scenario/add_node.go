@@ -64,9 +64,12 @@ func Grows(quiet time.Duration, more ...string) Events {
 		if err != nil {
 			return err
 		}
-		o.Found["moved"], o.Found["even"], o.Found["even_of_limit"] = float64(plan.Bytes), float64(to-from),
-			float64(to-from)/least
-		o.Found["quiet_p99"], o.Found["moving_p99"], o.Found["p99_of_quiet"] = before, during, during/before
+		o.Found["moved"] = float64(plan.Bytes)
+		o.Found["even"] = float64(to - from)
+		o.Found["even_of_limit"] = float64(to-from) / least
+		o.Found["quiet_p99"] = before
+		o.Found["moving_p99"] = during
+		o.Found["p99_of_quiet"] = during / before
 		return nil
 	}
 }

@@ -114,7 +114,9 @@ func (a Age) lastingLoads() []lab.LoadSpec {
 
 	ledger := a.spec("transactions", 6, 500, mediumRecordBytes)
 	ledger.CommitEvery, ledger.Shape.AbortShare = 250*time.Millisecond, 0.1
-	ledger.Shape.Groups, ledger.Shape.Consumers, ledger.Shape.RebalanceEvery = 1, 2, a.BusyRetention()
+	ledger.Shape.Groups = 1
+	ledger.Shape.Consumers = 2
+	ledger.Shape.RebalanceEvery = a.BusyRetention()
 	return []lab.LoadSpec{busy, quiet, table, ledger}
 }
 

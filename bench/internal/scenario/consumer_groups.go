@@ -293,7 +293,10 @@ func (m *member) runConsumer(ctx context.Context, i int, all *joinTracker) error
 	for {
 		req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 		req.Topics, owned = owned, nil
-		req.Version, req.Group, req.MemberID, req.MemberEpoch = 1, groupName, "member-"+strconv.Itoa(i), epoch
+		req.Version = 1
+		req.Group = groupName
+		req.MemberID = "member-" + strconv.Itoa(i)
+		req.MemberEpoch = epoch
 		if epoch == 0 {
 			req.RebalanceTimeoutMillis, req.SubscribedTopicNames = int32(groupSession.Milliseconds()),
 				[]string{process.LoadTopic}

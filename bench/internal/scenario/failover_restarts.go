@@ -222,8 +222,9 @@ func Kills(n int) Events {
 			rejoined = append(rejoined, float64(proc.Monotonic()-begun))
 		}
 		o.Found["resume_median"], o.Found["resume_worst"] = stats.Median(resumed), stats.Quantile(resumed, 1)
-		o.Found["rejoin"], o.Found["kills"], o.Found["killed_nodes"] = stats.Median(rejoined), float64(n),
-			float64(len(killed))
+		o.Found["rejoin"] = stats.Median(rejoined)
+		o.Found["kills"] = float64(n)
+		o.Found["killed_nodes"] = float64(len(killed))
 		return nil
 	}
 }
@@ -301,8 +302,9 @@ func Whole(sig syscall.Signal) Events {
 			return err
 		}
 		last := max(started, slices.Max(acked))
-		o.Found["stop"], o.Found["full_ready"], o.Found["full_acked"] = float64(started-begun), float64(serve-started),
-			float64(last-started)
+		o.Found["stop"] = float64(started - begun)
+		o.Found["full_ready"] = float64(serve - started)
+		o.Found["full_acked"] = float64(last - started)
 		o.Found["full"] = float64(max(serve, last) - started)
 		return nil
 	}

@@ -83,8 +83,12 @@ type faultRun struct {
 func (r *faultRun) run(ctx context.Context, b *lab.CellEnv) error {
 	c := r.cluster
 	c.rounds++
-	r.B, r.Line, r.Found = b, lab.NewTimeline(FaultPartitions), map[string]float64{}
-	r.host, r.ready, r.requestTimeout = c.on(clientHost), lab.PrioritizeHook(b.Lab, FaultRate), r.RequestTimeout
+	r.B = b
+	r.Line = lab.NewTimeline(FaultPartitions)
+	r.Found = map[string]float64{}
+	r.host = c.on(clientHost)
+	r.ready = lab.PrioritizeHook(b.Lab, FaultRate)
+	r.requestTimeout = r.RequestTimeout
 	r.Spec = lab.LoadSpec{Brokers: c.brokers(), Topic: fmt.Sprint("load-", c.rounds), Existing: true,
 		Partitions: FaultPartitions, Acks: "all", SizeBytes: FaultRecordBytes, Rate: FaultRate, Producers: 1, Spread: 1,
 		Seed: b.Seed, Connect: resumeTimeout}

@@ -138,8 +138,9 @@ func (e Everyday) payload(w lab.Window) int64 { return w.Last().Acked * int64(e.
 // segments with the records of a deleted topic are reclaimed at no cost. A warm-up ends early if it has used a quarter
 // of the disk space.
 func (e Everyday) warmedUp(w lab.Window) bool {
-	return w.Last().Elapsed >= e.Warmup && (e.Kafka || e.payload(w) >= e.BudgetBytes) ||
-		e.payload(w)*int64(e.Nodes) >= GrownBytesMax/4
+	filledWAL := e.Kafka || e.payload(w) >= e.BudgetBytes
+	usedQuarterOfDisk := e.payload(w)*int64(e.Nodes) >= GrownBytesMax/4
+	return w.Last().Elapsed >= e.Warmup && filledWAL || usedQuarterOfDisk
 }
 
 // produce creates a topic, calls the load callback, and stores the values of the samples that the callback returns.

@@ -84,7 +84,9 @@ func (c *SharedCluster) sampleTool(ctx context.Context, tool *proc.Process) (s l
 	if err != nil {
 		return s, err
 	}
-	s.Acked, s.ClientCPU, s.Machine = s.Acked/int64(c.RecordBytes), client.Cpu, machine.ReadPressures()
+	s.Acked /= int64(c.RecordBytes)
+	s.ClientCPU = client.Cpu
+	s.Machine = machine.ReadPressures()
 	s.Written, _ = machine.DiskWritten(c.trial.Dir)
 	s.Read, _ = machine.DiskRead(c.trial.Dir)
 	s.Brokers, err = c.cluster.Used()

@@ -83,8 +83,9 @@ func RunPower(ctx context.Context, raw json.RawMessage, s *cell.Session) (_ any,
 		return nil, err
 	}
 	defer func() {
-		if closed := c.Close(); err == nil {
-			err = closed
+		closeErr := c.Close()
+		if err == nil {
+			err = closeErr
 		}
 	}()
 	res, err := c.load(ctx, &spec)

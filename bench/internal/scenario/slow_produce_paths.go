@@ -55,8 +55,9 @@ func NewSlowPlan(cfg lab.ExperimentConfig) *Plan {
 	}
 	p.E.Columns = slowColumns
 	p.E.DiskNeed = lab.DiskNeed(p.Warmup + p.window)
-	p.E.Config["warmup_s"], p.E.Config["window_s"], p.E.Config["repetitions_headline"] = p.Warmup.Seconds(),
-		p.window.Seconds(), p.Headline()
+	p.E.Config["warmup_s"] = p.Warmup.Seconds()
+	p.E.Config["window_s"] = p.window.Seconds()
+	p.E.Config["repetitions_headline"] = p.Headline()
 	p.E.Config["replicas"] = "compared byte for byte after each window"
 	return p
 }

@@ -85,7 +85,8 @@ func (s Sustained) checkBacklog(b *lab.CellEnv, res *lab.LoadResult, bytes int64
 	if err := noteRead(b, res); err != nil {
 		return err
 	}
-	if got, want := res.Detail.Verification.Read, bytes/int64(s.RecordBytes); got != want {
+	got, want := res.Detail.Verification.Read, bytes/int64(s.RecordBytes)
+	if got != want {
 		return fmt.Errorf("%w: read %d records from the backlog, but %d were acknowledged", process.ErrViolation, got,
 			want)
 	}

@@ -61,7 +61,9 @@ func (s Sustained) HalfLoad(ctx context.Context, b *lab.CellEnv, reference strin
 		res, err := s.fixedRate(ctx, t, "half rate", s.Duration*10/9, nil)
 		if err == nil {
 			v, q := b.Rep.Values, res.Report.Response
-			v["throughput"], v["response_p50"], v["response_p99"] = res.Report.MsgsPerS, float64(q.P50), float64(q.P99)
+			v["throughput"] = res.Report.MsgsPerS
+			v["response_p50"] = float64(q.P50)
+			v["response_p99"] = float64(q.P99)
 		}
 		return err
 	})

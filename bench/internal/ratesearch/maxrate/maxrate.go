@@ -41,8 +41,9 @@ func (c *Config) setDefaults() {
 }
 
 func (c *Config) validate() error {
+	ratesInOrder := 0 < c.Lowest && c.Lowest <= c.Start && c.Start <= c.Highest // false if a rate is NaN
 	switch {
-	case !(c.Lowest > 0) || !(c.Lowest <= c.Start) || !(c.Start <= c.Highest) || math.IsInf(c.Highest, 0):
+	case !ratesInOrder || math.IsInf(c.Highest, 0):
 		return fmt.Errorf("%w: want 0 < lowest rate (%v) <= start rate (%v) <= highest rate (%v)", ErrConfig, c.Lowest,
 			c.Start, c.Highest)
 	case !(c.Width >= widthMin && c.Width <= widthMax):
@@ -223,7 +224,8 @@ func (r tallies) border(judge func(*tally) verdict) (low, high float64) {
 		}
 	}
 	for rate, t := range r {
-		if judge(t) == held && rate > low && (high == 0 || rate < high) {
+		belowHigh := high == 0 || rate < high
+		if judge(t) == held && rate > low && belowHigh {
 			low = rate
 		}
 	}

@@ -135,8 +135,11 @@ func (m *measureState) move() {
 // confirmation trial. More short trials would not help in those cases.
 func (m *measureState) narrow() bool {
 	low, high := m.border()
-	if low == 0 || high == 0 || (high-low)/high <= m.cfg.Width || m.countUnclear(low, high) > 0 ||
-		m.refutations() > refutedMax {
+	enclosed := low != 0 && high != 0
+	if !enclosed || (high-low)/high <= m.cfg.Width {
+		return false
+	}
+	if m.countUnclear(low, high) > 0 || m.refutations() > refutedMax {
 		return false
 	}
 	m.middle = rounded(math.Sqrt(low * high))

@@ -31,7 +31,9 @@ func (s *searchState) round() []float64 {
 		s.lo, s.hi = s.rates.border(votes)
 		var left []float64
 		for _, r := range s.batch {
-			if votes(s.rates.at(r)) == open && (s.lo == 0 || r > s.lo) && (s.hi == 0 || r < s.hi) {
+			aboveLow := s.lo == 0 || r > s.lo
+			belowHigh := s.hi == 0 || r < s.hi
+			if votes(s.rates.at(r)) == open && aboveLow && belowHigh {
 				left = append(left, r)
 			}
 		}
@@ -71,7 +73,9 @@ func (s *searchState) next() []float64 {
 	var out []float64
 	for i := 1; i <= between; i++ {
 		r := rounded(s.lo * math.Pow(s.hi/s.lo, float64(i)/(between+1)))
-		if r > s.lo && r < s.hi && (len(out) == 0 || r > out[len(out)-1]) {
+		inside := r > s.lo && r < s.hi
+		distinct := len(out) == 0 || r > out[len(out)-1]
+		if inside && distinct {
 			out = append(out, r)
 		}
 	}
