@@ -131,8 +131,9 @@ func parseFetch(h header, body []byte, partitionsMax int) (*fetch, bool) {
 		f.parseParts(&d, h, t)
 		d.tags(flex)
 	}
-	if id := f.parseRest(&d, h); v > 14 {
-		replica = id
+	taggedReplica := f.parseRest(&d, h)
+	if v > 14 {
+		replica = taggedReplica
 	}
 	f.anyReplica = v >= 11 && replica < 0
 	return f, !d.bad
@@ -196,7 +197,9 @@ func (c *conn) runFetch(k *call) {
 		f.preferReplicas(c.srv.cfg.Backend)
 	}
 	end := c.srv.now() + min(max(f.maxWait, 0), c.srv.cfg.TimeoutMax)
-	if !f.enough(c.readFetch(f, end)) && (f.session != nil && f.incremental || len(f.active) > 0) {
+	enough := f.enough(c.readFetch(f, end))
+	hasPartitions := f.session != nil && f.incremental || len(f.active) > 0
+	if !enough && hasPartitions {
 		c.waitFetch(f, end)
 	}
 	for _, p := range f.active {
@@ -238,7 +241,9 @@ func (p *fetchPart) find(f *fetch, b Backend, self ids.NodeID) {
 		p.unsubscribe()
 		return
 	}
-	if p.sub == nil && f.session != nil || p.sub != nil && !p.sub.follows(p.part) { // a repair replaces the replica
+	newInSession := p.sub == nil && f.session != nil
+	replaced := p.sub != nil && !p.sub.follows(p.part) // a repair replaces the replica
+	if newInSession || replaced {
 		p.unsubscribe()
 		f.ready.subscribe(p, new(subscription))
 	}
@@ -294,21 +299,28 @@ func (f *fetch) read() (bytes int, failed bool) {
 				misfits++
 			}
 		}
-		failed = failed || p.code != codeNone && !p.delayError || p.diverged.Epoch >= 0 || p.preferred >= 0
+		urgentError := p.code != codeNone && !p.delayError
+		failed = failed || urgentError || p.redirects()
 	}
 	f.unread = bytes
 	return bytes, failed
 }
 
+// redirects reports whether the client must fetch elsewhere: from a diverging epoch's end, or from another replica.
+func (p *fetchPart) redirects() bool {
+	return p.diverged.Epoch >= 0 || p.preferred >= 0
+}
+
 // hasResult reports whether the last read has found more to report than the partition's offsets.
 func (p *fetchPart) hasResult() bool {
-	return p.code != codeNone || p.res.Bytes > 0 || p.diverged.Epoch >= 0 || p.preferred >= 0
+	return p.code != codeNone || p.res.Bytes > 0 || p.redirects()
 }
 
 // enough reports whether the Fetch can be answered without waiting. A response that has reached its size limits is sent
 // even if it is smaller than MinBytes, because a client's MinBytes may exceed those limits.
 func (f *fetch) enough(bytes int, failed bool) bool {
-	return bytes >= f.minBytes || failed || f.noBudget || f.full
+	atSizeLimit := f.noBudget || f.full
+	return bytes >= f.minBytes || failed || atSizeLimit
 }
 
 // more reports whether the partition has more batches beyond the batches that were just read.
@@ -320,7 +332,7 @@ func (p *fetchPart) more(committed bool) bool {
 	if n := len(p.res.Batches); n > 0 {
 		_, next = partition.BatchRange(p.res.Batches[n-1])
 	}
-	return p.code == codeNone && p.diverged.Epoch < 0 && p.preferred < 0 && next < end
+	return p.code == codeNone && !p.redirects() && next < end
 }
 
 // read reads from one partition, up to the number of bytes that are left in the response. The argument named first is
@@ -384,7 +396,8 @@ func (f *fetch) encode(h header, c *conn, q quota, top code) {
 		}
 	}
 	var lead leaders
-	if encode := func(p *fetchPart) { p.encode(f, v, flex, o, b, &lead) }; f.incremental {
+	encode := func(p *fetchPart) { p.encode(f, v, flex, o, b, &lead) }
+	if f.incremental {
 		f.encodeChanges(o, encode)
 	} else {
 		f.encodeAll(o, encode)

@@ -79,7 +79,9 @@ func (c *conn) metadata(req *kmsg.MetadataRequest) *kmsg.MetadataResponse {
 	if req.Version < 12 && slices.ContainsFunc(req.Topics, lacksName) {
 		for _, t := range req.Topics {
 			rt := kmsg.NewMetadataResponseTopic()
-			rt.Topic, rt.TopicID, rt.ErrorCode = cmp.Or(t.Topic, new("")), t.TopicID, c.fail(codeInvalidRequest)
+			rt.Topic = cmp.Or(t.Topic, new(""))
+			rt.TopicID = t.TopicID
+			rt.ErrorCode = c.fail(codeInvalidRequest)
 			resp.Topics = append(resp.Topics, rt)
 		}
 		return resp
@@ -98,7 +100,10 @@ func (c *conn) metadata(req *kmsg.MetadataRequest) *kmsg.MetadataResponse {
 			continue
 		}
 		rb := kmsg.NewMetadataResponseBroker()
-		rb.NodeID, rb.Host, rb.Port, rb.Rack = int32(br.ID), br.Host, br.Port, orNull(br.Rack)
+		rb.NodeID = int32(br.ID)
+		rb.Host = br.Host
+		rb.Port = br.Port
+		rb.Rack = orNull(br.Rack)
 		resp.Brokers = append(resp.Brokers, rb)
 	}
 	if req.Topics == nil || req.Version == 0 && len(req.Topics) == 0 {
@@ -229,11 +234,15 @@ func topicMetadata(t Topic) kmsg.MetadataResponseTopic {
 	for i := range t.Partitions {
 		v, rp := &t.Partitions[i], &rt.Partitions[i]
 		rp.Default()
-		rp.Partition, rp.Leader, rp.LeaderEpoch = int32(i), orNone(v.Leader), int32(v.Epoch)
+		rp.Partition = int32(i)
+		rp.Leader = orNone(v.Leader)
+		rp.LeaderEpoch = int32(v.Epoch)
 		if v.Leader == 0 {
 			rp.ErrorCode = int16(codeLeaderNotAvailable)
 		}
-		rp.Replicas, rp.ISR, rp.OfflineReplicas = nodes(v.Replicas), nodes(v.ISR), nodes(v.Offline)
+		rp.Replicas = nodes(v.Replicas)
+		rp.ISR = nodes(v.ISR)
+		rp.OfflineReplicas = nodes(v.Offline)
 	}
 	return rt
 }
@@ -265,7 +274,8 @@ func orNull(s string) *string {
 // validTopicName follows Kafka's Topic.validate: a name has 1 to 249 characters from [a-zA-Z0-9._-], and is neither "."
 // nor "..".
 func validTopicName(s string) bool {
-	if s == "" || s == "." || s == ".." || len(s) > 249 {
+	reserved := s == "." || s == ".."
+	if s == "" || reserved || len(s) > 249 {
 		return false
 	}
 	for i := range len(s) {

@@ -157,8 +157,11 @@ func (c *conn) createdTopic(rt *kmsg.CreateTopicsResponseTopic, r *TopicResult) 
 	for i := range r.Configs {
 		e, rc := &r.Configs[i], &rt.Configs[i]
 		rc.Default()
-		rc.Name, rc.Value, rc.ReadOnly = e.Name, e.visibleValue(), e.ReadOnly
-		rc.Source, rc.IsSensitive = int8(e.Source), e.Secret
+		rc.Name = e.Name
+		rc.Value = e.visibleValue()
+		rc.ReadOnly = e.ReadOnly
+		rc.Source = int8(e.Source)
+		rc.IsSensitive = e.Secret
 	}
 }
 

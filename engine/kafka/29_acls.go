@@ -49,8 +49,7 @@ func handleDescribeACLs(c *conn, r kmsg.Request) kmsg.Response {
 		Principal: req.Principal, Host: req.Host, Operation: req.Operation, Permission: req.PermissionType}
 	var last *kmsg.DescribeACLsResponseResource
 	for a := range c.srv.cfg.Guard.Policy().Matching(&filter) {
-		if last == nil || last.ResourceType != a.Resource || last.ResourceName != a.Name ||
-			last.ResourcePatternType != a.Pattern {
+		if last == nil || !isResourceOf(last, a) {
 			resp.Resources = append(resp.Resources, kmsg.DescribeACLsResponseResource{
 				ResourceType: a.Resource, ResourceName: a.Name, ResourcePatternType: a.Pattern})
 			last = &resp.Resources[len(resp.Resources)-1]
@@ -59,6 +58,11 @@ func handleDescribeACLs(c *conn, r kmsg.Request) kmsg.Response {
 			Principal: a.Principal, Host: a.Host, Operation: a.Operation, PermissionType: a.Permission})
 	}
 	return resp
+}
+
+// isResourceOf reports whether r describes the resource pattern to which an ACL applies.
+func isResourceOf(r *kmsg.DescribeACLsResponseResource, a access.ACL) bool {
+	return r.ResourceType == a.Resource && r.ResourceName == a.Name && r.ResourcePatternType == a.Pattern
 }
 
 func handleCreateACLs(c *conn, r kmsg.Request) kmsg.Response {

@@ -112,8 +112,11 @@ func parseBrokerName(s string) (ids.NodeID, error) {
 
 func describe(e *ConfigEntry, req *kmsg.DescribeConfigsRequest) kmsg.DescribeConfigsResponseResourceConfig {
 	rc := kmsg.NewDescribeConfigsResponseResourceConfig()
-	rc.Name, rc.Value, rc.ReadOnly = e.Name, e.visibleValue(), e.ReadOnly
-	rc.Source, rc.IsSensitive = kmsg.ConfigSource(e.Source), e.Secret
+	rc.Name = e.Name
+	rc.Value = e.visibleValue()
+	rc.ReadOnly = e.ReadOnly
+	rc.Source = kmsg.ConfigSource(e.Source)
+	rc.IsSensitive = e.Secret
 	rc.IsDefault = e.Source == SourceDefault
 	rc.ConfigType = kmsg.ConfigType(e.Type)
 	if req.IncludeDocumentation {

@@ -64,7 +64,9 @@ func handleElectLeaders(c *conn, r kmsg.Request) kmsg.Response {
 				continue
 			}
 			rp := kmsg.NewElectLeadersResponseTopicPartition()
-			rp.Partition, rp.ErrorCode, rp.ErrorMessage = p, c.fail(e), message(err)
+			rp.Partition = p
+			rp.ErrorCode = c.fail(e)
+			rp.ErrorMessage = message(err)
 			rt.Partitions = append(rt.Partitions, rp)
 		}
 		if !all || len(rt.Partitions) > 0 {

@@ -62,6 +62,8 @@ func appendReassignment(to []kmsg.ListPartitionReassignmentsResponseTopicPartiti
 	}
 	rp := kmsg.NewListPartitionReassignmentsResponseTopicPartition()
 	rp.Partition = p
-	rp.Replicas, rp.AddingReplicas, rp.RemovingReplicas = nodes(v.Replicas), nodes(v.Adding), nodes(v.Removing)
+	rp.Replicas = nodes(v.Replicas)
+	rp.AddingReplicas = nodes(v.Adding)
+	rp.RemovingReplicas = nodes(v.Removing)
 	return append(to, rp)
 }

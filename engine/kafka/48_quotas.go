@@ -101,13 +101,21 @@ func describeEntity(e access.Entity) (parts []entityPart) {
 func matchesEntity(req *kmsg.DescribeClientQuotasRequest, entity []entityPart) bool {
 	for _, q := range req.Components {
 		if !slices.ContainsFunc(entity, func(p entityPart) bool {
-			same := p.Name == q.Match || p.Name != nil && q.Match != nil && *p.Name == *q.Match
+			same := sameEntityName(p.Name, q.Match)
 			return p.Type == q.EntityType && (same || q.MatchType == kmsg.QuotasMatchTypeAny)
 		}) {
 			return false
 		}
 	}
 	return !req.Strict || len(entity) == len(req.Components)
+}
+
+// sameEntityName reports whether two names of quota entities are equal. A nil name stands for the default entity.
+func sameEntityName(a, b *string) bool {
+	if a == nil || b == nil {
+		return a == b
+	}
+	return *a == *b
 }
 
 func handleAlterQuotas(c *conn, r kmsg.Request) kmsg.Response {
@@ -134,7 +142,9 @@ func quotaChange(q *kmsg.AlterClientQuotasRequestEntry) (change access.Change, e
 	var entity access.Entity
 	for _, p := range q.Entity {
 		name := entityParts(&entity)[p.Type]
-		if name == nil || *name != (access.Name{}) || p.Name != nil && *p.Name == "" {
+		repeated := name != nil && *name != (access.Name{})
+		empty := p.Name != nil && *p.Name == ""
+		if name == nil || repeated || empty {
 			return change, fmt.Errorf("%w: a quota entity has a non-empty %s, a non-empty %s, or one of each",
 				ErrInvalidRequest, entityUser, entityClient)
 		}

@@ -46,7 +46,11 @@ func handleDescribeCluster(c *conn, r kmsg.Request) kmsg.Response {
 			continue
 		}
 		rb := kmsg.NewDescribeClusterResponseBroker()
-		rb.NodeID, rb.Host, rb.Port, rb.Rack, rb.IsFenced = int32(b.ID), b.Host, b.Port, orNull(b.Rack), b.Fenced
+		rb.NodeID = int32(b.ID)
+		rb.Host = b.Host
+		rb.Port = b.Port
+		rb.Rack = orNull(b.Rack)
+		rb.IsFenced = b.Fenced
 		resp.Brokers = append(resp.Brokers, rb)
 	}
 	return resp

@@ -37,11 +37,13 @@ func handleDescribeProducers(c *conn, r kmsg.Request) kmsg.Response {
 			}
 			rp := kmsg.DescribeProducersResponseTopicPartition{Partition: p}
 			part, e := c.leaderPartition(t.Topic, p, -1)
-			if tracked, ok := part.(transactionalPartition); !validTopicName(t.Topic) {
+			tracked, ok := part.(transactionalPartition)
+			switch {
+			case !validTopicName(t.Topic):
 				e = codeInvalidTopic
-			} else if !allowed {
+			case !allowed:
 				e = codeTopicDenied
-			} else if ok {
+			case ok:
 				rp.ActiveProducers, e = activeProducers(tracked), codeNone
 			}
 			rp.ErrorCode = c.fail(e)
@@ -84,7 +86,8 @@ func handleDescribeTransactions(c *conn, r kmsg.Request) kmsg.Response {
 			one.State = string(state.Phase)
 			one.TimeoutMillis = state.TimeoutMS
 			one.StartTimestamp = state.StartMS
-			one.ProducerID, one.ProducerEpoch = int64(state.Producer.ID), state.Producer.Epoch
+			one.ProducerID = int64(state.Producer.ID)
+			one.ProducerEpoch = state.Producer.Epoch
 			one.Topics = c.visibleTopics(state.Topics)
 		}
 		resp.TransactionStates = append(resp.TransactionStates, one)
@@ -130,9 +133,10 @@ func handleListTransactions(c *conn, r kmsg.Request) kmsg.Response {
 	nowMS := c.srv.cfg.NowMS()
 	for _, id := range slices.Sorted(maps.Keys(all)) {
 		s := all[id]
-		if passes(req.StateFilters, string(s.Phase)) && passes(req.ProducerIDFilters, int64(s.Producer.ID)) &&
-			(req.Version < 1 || req.DurationFilterMillis < 0 || nowMS-s.StartMS > req.DurationFilterMillis) &&
-			pattern.FindString(id) == id && c.wr.grant.shows(access.TransactionalID, id) {
+		oldEnough := req.Version < 1 || req.DurationFilterMillis < 0 || nowMS-s.StartMS > req.DurationFilterMillis
+		selected := passes(req.StateFilters, string(s.Phase)) && passes(req.ProducerIDFilters, int64(s.Producer.ID)) &&
+			oldEnough
+		if selected && pattern.FindString(id) == id && c.wr.grant.shows(access.TransactionalID, id) {
 			resp.TransactionStates = append(resp.TransactionStates, kmsg.ListTransactionsResponseTransactionState{
 				TransactionalID: id, ProducerID: int64(s.Producer.ID), TransactionState: string(s.Phase),
 			})

@@ -31,7 +31,9 @@ func handleConsumerGroupDescribe(c *conn, r kmsg.Request) kmsg.Response {
 		}
 		if slices.ContainsFunc(g.Members, c.hasForbiddenTopic) {
 			g = kmsg.NewConsumerGroupDescribeResponseGroup()
-			g.Group, g.ErrorCode, g.ErrorMessage = name, int16(codeTopicDenied), message(errTopicDenied)
+			g.Group = name
+			g.ErrorCode = int16(codeTopicDenied)
+			g.ErrorMessage = message(errTopicDenied)
 		}
 		if req.IncludeAuthorizedOperations && g.ErrorCode == 0 {
 			g.AuthorizedOperations = c.wr.grant.operations(access.Group, name)

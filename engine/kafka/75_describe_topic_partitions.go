@@ -28,7 +28,7 @@ func handleDescribeTopicPartitions(c *conn, r kmsg.Request) kmsg.Response {
 	for _, t := range req.Topics {
 		names = append(names, t.Topic)
 	}
-	if at := req.Cursor; at != nil && (at.Partition < 0 || len(names) > 0 && !slices.Contains(names, at.Topic)) {
+	if req.Cursor != nil && !validCursor(req.Cursor, names) {
 		c.refuseTopics(resp, names, codeInvalidRequest)
 		return resp
 	}
@@ -64,6 +64,11 @@ func handleDescribeTopicPartitions(c *conn, r kmsg.Request) kmsg.Response {
 	}
 	c.refuseTopics(resp, denied, codeTopicDenied)
 	return resp
+}
+
+// validCursor reports whether a cursor can point into the requested topics. An empty list requests all topics.
+func validCursor(at *kmsg.DescribeTopicPartitionsRequestCursor, names []string) bool {
+	return at.Partition >= 0 && (len(names) == 0 || slices.Contains(names, at.Topic))
 }
 
 // refuseTopics adds topics to a response, all with the same error code.

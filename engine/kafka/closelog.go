@@ -82,7 +82,9 @@ func (l *closeLog) due(why reason) (skipped int, due bool) {
 		l.skipped[why]++
 		return 0, false
 	}
-	skipped, l.skipped[why], l.next[why] = l.skipped[why], 0, now.Add(closeLogEvery)
+	skipped = l.skipped[why]
+	l.skipped[why] = 0
+	l.next[why] = now.Add(closeLogEvery)
 	return skipped, true
 }
 

@@ -150,12 +150,12 @@ func (c *Config) validate() error {
 		return fmt.Errorf("%w: SlabBytes %d is below the minimum of %d", ErrConfig, c.SlabBytes, slabBytesMin)
 	case c.FetchBytesMax < 1 || c.FetchBytesMax > 1<<30:
 		return fmt.Errorf("%w: FetchBytesMax %d is not between 1 byte and 1 GiB", ErrConfig, c.FetchBytesMax)
-	case c.RequestPartitionsMax < 1 || c.InflightMax < 1 || c.InflightBytesMax < 1 ||
-		c.BrokerBytesMax < 1 || c.PartialBytesMax < 1 || c.Acks0BytesMax < 1 || c.FetchBrokerBytesMax < 1 ||
-		c.ConnectionsMax < 1 || c.DecodersMax < 1 || c.UnsentBytesMax < 0:
+	case min(c.RequestPartitionsMax, c.InflightMax, c.ConnectionsMax, c.DecodersMax) < 1,
+		min(c.InflightBytesMax, c.BrokerBytesMax, c.PartialBytesMax, c.Acks0BytesMax, c.FetchBrokerBytesMax) < 1,
+		c.UnsentBytesMax < 0:
 		return fmt.Errorf("%w: a limit is negative", ErrConfig)
-	case c.IdleTimeout < 0 || c.FrameTimeout < 0 || c.WriteTimeout < 0 || c.RequestTimeout < 0 ||
-		c.TimeoutMax < 0 || c.DrainTimeout < 0 || c.StallTimeout < 0 || c.LoginTimeout < 0 || c.SessionLifetime < 0:
+	case min(c.IdleTimeout, c.FrameTimeout, c.WriteTimeout, c.RequestTimeout, c.TimeoutMax, c.DrainTimeout,
+		c.StallTimeout, c.LoginTimeout, c.SessionLifetime) < 0:
 		return fmt.Errorf("%w: a timeout is negative", ErrConfig)
 	}
 	return nil

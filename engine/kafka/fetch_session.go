@@ -144,7 +144,9 @@ func (c *conn) addToSession(f *fetch) bool {
 			}
 			p = &fetchPart{topic: topic, index: named.index, place: int32(len(s.parts)),
 				reported: &reported{-1, -1, -1}}
-			s.bytes, s.byKey[key], s.parts = s.bytes+more, p, append(s.parts, p)
+			s.bytes += more
+			s.byKey[key] = p
+			s.parts = append(s.parts, p)
 		}
 		p.offset = named.offset
 		p.epoch = named.epoch

@@ -48,7 +48,9 @@ func (r *readyList) subscribe(p *fetchPart, s *subscription) {
 	if !ok {
 		part = watchedPartition{p.part, r}
 	}
-	*s, p.sub, p.notified = subscription{ready: r, of: p, part: part}, s, ok
+	*s = subscription{ready: r, of: p, part: part}
+	p.sub = s
+	p.notified = ok
 	part.Subscribe(s)
 }
 
@@ -127,9 +129,17 @@ func (f *fetch) activateAll(now time.Duration) {
 // deactivateIdle stops visiting the partitions that have nothing to report until they notify the Fetch.
 func (f *fetch) deactivateIdle() {
 	f.active = slices.DeleteFunc(f.active, func(p *fetchPart) bool {
-		p.active = !p.notified || p.hasResult() || p.more(f.committed) || f.incremental && p.moved()
+		p.active = !p.notified || p.hasNews(f)
 		return !p.active
 	})
+}
+
+// hasNews reports whether the partition has something to report in this response or in the next response.
+func (p *fetchPart) hasNews(f *fetch) bool {
+	if p.hasResult() || p.more(f.committed) {
+		return true
+	}
+	return f.incremental && p.moved()
 }
 
 // backlogMax limits the total size of the requests that are queued behind a waiting Fetch. Above this limit, the Fetch
@@ -142,8 +152,8 @@ func (c *conn) waitFetch(f *fetch, end time.Duration) {
 	if f.session == nil {
 		f.subscribeAll()
 		defer f.unsubscribeAll()
-		c.findFetch(f)
-		if f.enough(c.readFetch(f, end)) { // a commit may have preceded the subscription
+		c.findFetch(f) // read again, because a commit may have preceded the subscription
+		if f.enough(c.readFetch(f, end)) {
 			return
 		}
 	}

@@ -204,7 +204,11 @@ type charge struct {
 // chargeAccount charges a decoded request to its heaviest account, and marks the batches that must be refused.
 func (p *produce) chargeAccount() {
 	c, b := p.c, &p.c.srv.budget
-	if len(p.parts) == 0 || !b.underPressure(0) && (p.acks != 0 || !c.srv.acks0.underPressure(p.bytes)) {
+	if len(p.parts) == 0 {
+		return
+	}
+	underPressure := b.underPressure(0) || p.acks == 0 && c.srv.acks0.underPressure(p.bytes)
+	if !underPressure {
 		return
 	}
 	k := &charge{all: p.bytes, left: len(p.parts)}
@@ -222,7 +226,10 @@ func (p *produce) chargeAccount() {
 		}
 		if mayRefuse && weight > b.limit()/refuseWeightShare && a != c.rd.admitted {
 			p.parts[i].reason = errOverdrawn
-		} else if k.accounts[i] = a; weight > heaviestPayer {
+			continue
+		}
+		k.accounts[i] = a
+		if weight > heaviestPayer {
 			heaviestPayer, k.payer = weight, i
 		}
 	}

@@ -124,7 +124,9 @@ func (p *produce) verifyTransaction(id string, g *grant) {
 		case len(waiting) > 0 && producer != j.Producer:
 			d.Err = fmt.Errorf("%w: the request has batches of several producers", partition.ErrInvalidBatch)
 		default:
-			j.Producer, j.Topics, waiting = producer, p.addTopic(j.Topics, d), append(waiting, d)
+			j.Producer = producer
+			j.Topics = p.addTopic(j.Topics, d)
+			waiting = append(waiting, d)
 		}
 	}
 	if len(waiting) == 0 {
@@ -147,8 +149,11 @@ func (p *produce) opensTransaction(d *producePart) (producer txn.Producer, opens
 	in := partition.Header(d.Data)
 	part, err := p.c.srv.findPartition(p.version, d)
 	tracked, ok := part.(transactionalPartition)
-	if err != nil || !ok || checkLeader(part, p.c.srv.self, -1) != codeNone || part.Settings().Restoring ||
-		refusesProducers(part) || p.c.srv.cfg.Backend.DiskFull() { // a refused batch must not need a marker
+	if err != nil || !ok || checkLeader(part, p.c.srv.self, -1) != codeNone {
+		return producer, false
+	}
+	refused := part.Settings().Restoring || refusesProducers(part) || p.c.srv.cfg.Backend.DiskFull()
+	if refused { // a refused batch must not need a marker
 		return producer, false
 	}
 	d.part = part

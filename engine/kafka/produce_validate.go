@@ -54,7 +54,8 @@ func (d *producePart) adapt(set *partition.Settings) (code, error) {
 
 // checkKeys checks that every record has a key.
 func checkKeys(d *producePart) error {
-	if c := d.req.c; d.Batch.Attributes&attrCodecMask != 0 {
+	if d.Batch.Attributes&attrCodecMask != 0 {
+		c := d.req.c
 		if err := c.acquire(c.ctx, c.srv.produceDecoders); err != nil {
 			return err
 		}

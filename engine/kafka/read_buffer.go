@@ -197,7 +197,8 @@ func (s *slab) move(need int) {
 			size = min(2*size, s.max)
 		}
 	}
-	if own || s.kept || len(s.buf) < max(need, size) || len(s.buf) > s.max {
+	wrongSize := len(s.buf) < max(need, size) || len(s.buf) > s.max
+	if own || s.kept || wrongSize {
 		s.buf = make([]byte, size)
 		s.fresh += size
 		if s.kept && !own {

@@ -22,7 +22,9 @@ type header struct {
 // a supported key and version.
 func parseHeader(f []byte) (h header, body []byte, ok bool) {
 	d := dec{b: f}
-	h.key, h.version, h.correlation = d.i16(), d.i16(), d.i32()
+	h.key = d.i16()
+	h.version = d.i16()
+	h.correlation = d.i32()
 	h.flexible = h.version >= apis[h.key].flexible
 	d.nullable(false) // client id
 	if h.key == keyApiVersions && h.version > apis[h.key].max {

@@ -98,7 +98,7 @@ func (c *conn) await(b *budget, k *claim, keepWaiting func() bool) bool {
 	b.enqueue(k)
 	ticker := time.NewTicker(c.srv.evictInterval())
 	defer ticker.Stop()
-	for !k.taken.Load() && !c.srv.draining.Load() && !c.killed.Load() && keepWaiting() {
+	for !k.taken.Load() && !c.mustClose() && keepWaiting() {
 		select {
 		case <-k.ready:
 		case <-ticker.C:
@@ -106,6 +106,11 @@ func (c *conn) await(b *budget, k *claim, keepWaiting func() bool) bool {
 		}
 	}
 	return b.dequeue(k)
+}
+
+// mustClose reports whether the server is draining or the connection was killed.
+func (c *conn) mustClose() bool {
+	return c.srv.draining.Load() || c.killed.Load()
 }
 
 // longestOverloaded returns a connection whose Produce request has waited for memory for at least StallTimeout, or nil.

@@ -56,7 +56,9 @@ func (c *conn) write() {
 // reader pushes the request and then reads c.wakeBy, while the writer clears c.wakeBy and then reads the request queue.
 // awaitProduce explains the use of c.awaited.
 func (c *conn) enqueue(e entry) {
-	if head, p := c.ring.push(e), e.prod; head && p != nil && c.wakesBy(p.deadline) {
+	head := c.ring.push(e)
+	p := e.prod
+	if head && p != nil && c.wakesBy(p.deadline) {
 		c.awaited.Store(p)
 		if p.done() && c.awaited.CompareAndSwap(p, nil) { // whichever goroutine clears c.awaited wakes the writer
 			signal(c.wake)
@@ -183,7 +185,8 @@ func (c *conn) send(bufs net.Buffers) error {
 			left -= len(bufs[n])
 		}
 		var rest []byte // the part of the last buffer that is left for the next write
-		if last := bufs[n-1]; left < 0 {
+		if left < 0 {
+			last := bufs[n-1]
 			rest, bufs[n-1] = last[len(last)+left:], last[:len(last)+left]
 		}
 		now := c.srv.now()

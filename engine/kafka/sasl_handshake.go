@@ -157,8 +157,13 @@ func (c *conn) sessionValid(key int16) bool {
 		return true
 	}
 	ended := func(at time.Duration) bool { return at != 0 && c.srv.now() >= at }
-	return !ended(s.certificateEnds) && (key == keySASLHandshake || !ended(s.ends)) &&
-		!c.srv.cfg.Guard.Revoked(c.who.Load())
+	if ended(s.certificateEnds) {
+		return false
+	}
+	if key != keySASLHandshake && ended(s.ends) { // a handshake begins the login that renews the session
+		return false
+	}
+	return !c.srv.cfg.Guard.Revoked(c.who.Load())
 }
 
 // login answers a SaslHandshake or SaslAuthenticate request. It returns false if the connection must close after the
@@ -169,8 +174,9 @@ func (c *conn) login(k *call) bool {
 	case *kmsg.SASLHandshakeRequest:
 		resp := req.ResponseKind().(*kmsg.SASLHandshakeResponse)
 		k.login, resp.SupportedMechanisms = &loginReply{resp: resp}, c.endpoint.Mechanisms
+		bareRelogin := !s.pending && req.Version == 0
 		switch {
-		case len(c.endpoint.Mechanisms) == 0 || s.exchange != nil || !s.pending && req.Version == 0:
+		case len(c.endpoint.Mechanisms) == 0 || s.exchange != nil || bareRelogin:
 			resp.ErrorCode, ok = c.fail(codeIllegalSASLState), !s.pending
 		case !slices.Contains(c.endpoint.Mechanisms, req.Mechanism), !s.pending && req.Mechanism != s.mechanism:
 			resp.ErrorCode, ok = c.fail(codeUnsupportedMechanism), false
@@ -193,7 +199,9 @@ func (c *conn) login(k *call) bool {
 			resp.ErrorCode, resp.ErrorMessage = c.fail(codeIllegalSASLState), new("no SASL login is in progress")
 			ok = !s.pending
 		} else if resp.SASLAuthBytes, err = c.step(req.SASLAuthBytes); err != nil {
-			resp.ErrorCode, resp.ErrorMessage, ok = c.fail(codeLoginFailed), message(err), false
+			resp.ErrorCode = c.fail(codeLoginFailed)
+			resp.ErrorMessage = message(err)
+			ok = false
 		} else if !s.pending {
 			resp.SessionLifetimeMillis = c.srv.cfg.SessionLifetime.Milliseconds()
 		}
