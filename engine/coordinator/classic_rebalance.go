@@ -71,7 +71,8 @@ func (s *Shard) join(req *kmsg.JoinGroupRequest, c Client, answer chan joinResul
 		return refuse(CodeOf(s.state))
 	}
 	g := s.groups[req.Group]
-	if req.MemberID != "" && (g == nil || g.usesConsumerProtocol() && len(g.consumers)+len(g.pending) == 0) {
+	knowsNoMember := g == nil || g.usesConsumerProtocol() && len(g.consumers)+len(g.pending) == 0
+	if req.MemberID != "" && knowsNoMember {
 		return refuse(codeUnknownMember)
 	}
 	if g == nil {
@@ -167,7 +168,9 @@ func (g *group) admits(m *member, kind string, membersMax int, known bool) int16
 		return codeUnknownMember
 	case m.id != "" && m.instance != nil && g.instances[*m.instance] != m.id:
 		return codeFencedInstance
-	case !known && (m.instance == nil || g.instances[*m.instance] == "") && len(g.members)+len(g.pending) >= membersMax:
+	}
+	knownInstance := m.instance != nil && g.instances[*m.instance] != ""
+	if !known && !knownInstance && len(g.members)+len(g.pending) >= membersMax {
 		return codeGroupFull
 	}
 	return codeNone
@@ -252,7 +255,9 @@ func (s *Shard) startGeneration(g *group, now time.Time) {
 	}
 	g.generation++
 	s.counts.Rebalances++
-	g.phase, g.initial, g.protocol = completing, false, g.selectProtocol()
+	g.phase = completing
+	g.initial = false
+	g.protocol = g.selectProtocol()
 	g.syncDeadline = now.Add(max(g.rebalanceTimeout(), time.Second))
 	for _, m := range g.byID() {
 		m.hasSynced = m.joining == nil // expect no SyncGroup from an absent static member
@@ -266,7 +271,12 @@ func (s *Shard) startGeneration(g *group, now time.Time) {
 // makeEmpty marks a group as empty after it has lost its last member.
 func (s *Shard) makeEmpty(g *group) {
 	g.generation++
-	g.phase, g.initial, g.protocol, g.leader, g.planned, g.sinceMS = empty, false, "", "", nil, s.cfg.NowMS()
+	g.phase = empty
+	g.initial = false
+	g.protocol = ""
+	g.leader = ""
+	g.planned = nil
+	g.sinceMS = s.cfg.NowMS()
 	// A failed write is harmless: the next coordinator expires the old members and then empties the group.
 	unwritten := func(err error) {
 		if err != nil {

@@ -136,16 +136,17 @@ func (s *Shard) ConsumerHeartbeat(ctx context.Context, req *kmsg.ConsumerGroupHe
 func (b *heartbeat) check() (code int16, why string) {
 	blank := func(s *string) bool { return s != nil && strings.TrimSpace(*s) == "" }
 	joins := b.MemberEpoch == epochJoin
+	needsMemberID := b.Version >= 1 || b.MemberEpoch > epochJoin || b.MemberEpoch == epochLeave
 	switch {
 	case !validGroup(b.Group) || blank(&b.Group):
 		return codeInvalidRequest, "the group id is blank or too long"
-	case blank(&b.MemberID) && (b.Version >= 1 || b.MemberEpoch > epochJoin || b.MemberEpoch == epochLeave):
+	case blank(&b.MemberID) && needsMemberID:
 		return codeInvalidRequest, "the member id must not be empty"
 	case blank(b.InstanceID) || blank(b.RackID):
 		return codeInvalidRequest, "the instance id and the rack must not be empty if they are set"
 	case b.MemberEpoch < epochAway, b.MemberEpoch == epochAway && b.InstanceID == nil:
 		return codeInvalidRequest, "the member epoch must be at least -1, or -2 for a static member"
-	case joins && (b.RebalanceTimeoutMillis == -1 || b.SubscribedTopicNames == nil && b.SubscribedTopicRegex == nil):
+	case joins && (b.RebalanceTimeoutMillis == -1 || !b.hasSubscription()):
 		return codeInvalidRequest, "a joining member must send its subscription and rebalance timeout"
 	case joins && (b.Topics == nil || len(b.Topics) > 0):
 		return codeInvalidRequest, "a joining member must send an empty list of partitions"
@@ -159,6 +160,11 @@ func (b *heartbeat) check() (code int16, why string) {
 		return codeInvalidRegex, b.regexErr.Error()
 	}
 	return codeNone, ""
+}
+
+// hasSubscription reports whether the request sets the subscribed topic names or the regular expression.
+func (b *heartbeat) hasSubscription() bool {
+	return b.SubscribedTopicNames != nil || b.SubscribedTopicRegex != nil
 }
 
 // applyHeartbeat applies a heartbeat to its group. It returns a channel that reports when the changes are committed, or
@@ -241,9 +247,9 @@ func (s *Shard) step(g *group, m *consumer, b *heartbeat, w *batch) {
 	id := m.id // copy the id, because the response is encoded after mu is released
 	b.resp.MemberID, b.resp.MemberEpoch = &id, m.epoch
 	// A request with all fields set indicates that the client may have lost a response.
-	full := b.RebalanceTimeoutMillis != -1 && b.owned != nil &&
-		(b.SubscribedTopicNames != nil || b.SubscribedTopicRegex != nil)
-	if lost || full || b.MemberEpoch == epochJoin || !maps.Equal(held, m.held) {
+	full := b.RebalanceTimeoutMillis != -1 && b.owned != nil && b.hasSubscription()
+	mayLackAssignment := lost || full || b.MemberEpoch == epochJoin
+	if mayLackAssignment || !maps.Equal(held, m.held) {
 		b.resp.Assignment, m.heldSent = m.held.response(), true
 	}
 }
@@ -337,10 +343,7 @@ func (s *Shard) findOrJoin(g *group, b *heartbeat, w *batch, set Settings) *cons
 	refuse := func(code int16, why string) *consumer { b.refuse(code, why); return nil }
 	if b.MemberEpoch != epochJoin {
 		m := g.sender(b)
-		// Accept the member's previous epoch if the client has only missed the response with the new epoch, and that
-		// response revoked no partition.
-		if m != nil && b.MemberEpoch != m.clientEpoch() &&
-			(m.away || b.MemberEpoch != m.previous || b.owned == nil || !b.owned.subsetOf(m.held)) {
+		if m != nil && b.MemberEpoch != m.clientEpoch() && !m.acceptsPreviousEpoch(b) {
 			return refuse(codeFencedMemberEpoch, "the member epoch is stale: give up all partitions and join again")
 		}
 		if m != nil && b.regexErr != nil {
@@ -353,10 +356,11 @@ func (s *Shard) findOrJoin(g *group, b *heartbeat, w *batch, set Settings) *cons
 		id = s.cfg.NewID()
 	}
 	m, old := g.consumers[id], g.staticConsumer(b.InstanceID)
+	instanceTaken := old != nil && old != m
 	switch {
-	case old != nil && old != m && !old.away && old.classic == nil:
+	case instanceTaken && !old.away && old.classic == nil:
 		return refuse(codeUnreleasedInstance, "the instance id is in use by another member, which must leave first")
-	case old != nil && old != m: // A static member has rejoined with a new id, and keeps its partitions.
+	case instanceTaken: // A static member has rejoined with a new id, and keeps its partitions.
 		if m != nil {
 			g.removeConsumers(w, m)
 		}
@@ -376,6 +380,15 @@ func (s *Shard) findOrJoin(g *group, b *heartbeat, w *batch, set Settings) *cons
 	}
 	m.client = b.client
 	return m
+}
+
+// acceptsPreviousEpoch reports whether a heartbeat has the member's previous epoch and is still valid. It is valid if
+// the client has only missed the response with the new epoch, and that response revoked no partition.
+func (m *consumer) acceptsPreviousEpoch(b *heartbeat) bool {
+	if m.away || b.MemberEpoch != m.previous {
+		return false
+	}
+	return b.owned != nil && b.owned.subsetOf(m.held)
 }
 
 // add adds a new member to the group.
@@ -415,7 +428,9 @@ func (m *consumer) subscribe(b *kmsg.ConsumerGroupHeartbeatRequest) (changed boo
 	if b.SubscribedTopicNames != nil {
 		names := slices.Compact(slices.Sorted(slices.Values(b.SubscribedTopicNames)))
 		if !slices.Equal(names, m.names) {
-			m.names, m.namesBytes, changed = slices.Clone(names), namesSize(names), true
+			m.names = slices.Clone(names)
+			m.namesBytes = namesSize(names)
+			changed = true
 		}
 	}
 	if b.SubscribedTopicRegex != nil && *b.SubscribedTopicRegex != m.regex {

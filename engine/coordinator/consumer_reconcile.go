@@ -36,9 +36,11 @@ func (s *Shard) updateTargets(g *group) {
 	if g.defersAssignment() {
 		return
 	}
-	if v := s.cfg.Version(); g.topics == nil || v != g.version || g.epoch != g.savedEpoch ||
-		g.epoch != g.assignedEpoch {
-		g.version = v
+	version := s.cfg.Version()
+	topicsStale := g.topics == nil || version != g.version
+	groupChanged := g.epoch != g.savedEpoch || g.epoch != g.assignedEpoch
+	if topicsStale || groupChanged {
+		g.version = version
 		topics, hiddenChanged := s.resolveSubscriptions(g)
 		if hiddenChanged || !maps.Equal(topics, g.topics) {
 			g.bump()
@@ -118,9 +120,11 @@ func (s *Shard) resolveSubscriptions(g *group) (out map[string]TopicInfo, hidden
 
 // subscribes reports whether the member subscribes to a topic.
 func (m *consumer) subscribes(name string) bool {
-	_, ok := slices.BinarySearch(m.names, name)
+	if _, named := slices.BinarySearch(m.names, name); named {
+		return true
+	}
 	_, hidden := slices.BinarySearch(m.hidden, name)
-	return ok || !hidden && m.match != nil && m.match.MatchString(name)
+	return !hidden && m.match != nil && m.match.MatchString(name)
 }
 
 // reconcile moves the member one step towards its target assignment. The first argument is the set of partitions that

@@ -111,7 +111,9 @@ func (s *Shard) resume(g *group) {
 		return
 	}
 	g.setTopics(topics)
-	g.version, g.assignedEpoch, g.assignor = version, g.epoch, g.preferredAssignor()
+	g.version = version
+	g.assignedEpoch = g.epoch
+	g.assignor = g.preferredAssignor()
 	for _, m := range g.consumers {
 		m.target = maps.Clone(m.held) // Clone the set, because an assignor modifies the target in place.
 	}

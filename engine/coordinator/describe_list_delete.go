@@ -106,7 +106,9 @@ func (s *Shard) DescribeConsumers(name string) kmsg.ConsumerGroupDescribeRespons
 	resp.AssignorName = cmp.Or(g.assignor, assignorDefault)
 	for _, m := range g.sorted() {
 		r := kmsg.NewConsumerGroupDescribeResponseGroupMember()
-		r.MemberID, r.InstanceID, r.MemberEpoch = m.id, m.instance, m.clientEpoch()
+		r.MemberID = m.id
+		r.InstanceID = m.instance
+		r.MemberEpoch = m.clientEpoch()
 		r.ClientID = m.client.ID
 		r.ClientHost = m.client.Host
 		r.SubscribedTopics = m.names
@@ -155,7 +157,7 @@ func (s *Shard) List(states, types []string) ([]kmsg.ListGroupsResponseGroup, er
 		if g.usesConsumerProtocol() {
 			state, kind = g.consumerState(), typeConsumer
 		}
-		if len(states) > 0 && !containsFold(states, state) || len(types) > 0 && !containsFold(types, kind) {
+		if !passesFilter(states, state) || !passesFilter(types, kind) {
 			continue
 		}
 		r := kmsg.NewListGroupsResponseGroup()
@@ -167,6 +169,11 @@ func (s *Shard) List(states, types []string) ([]kmsg.ListGroupsResponseGroup, er
 	}
 	slices.SortFunc(out, func(a, b kmsg.ListGroupsResponseGroup) int { return cmp.Compare(a.Group, b.Group) })
 	return out, nil
+}
+
+// passesFilter reports whether a filter is empty or lists the value, ignoring case.
+func passesFilter(filter []string, value string) bool {
+	return len(filter) == 0 || containsFold(filter, value)
 }
 
 // containsFold reports whether list contains name, ignoring case and surrounding spaces.

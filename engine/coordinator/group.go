@@ -351,8 +351,10 @@ func (g *group) dropMembers() {
 
 // blank reports whether the group has no state and can be dropped from memory.
 func (g *group) blank() bool {
-	return g.vacant() && len(g.pending) == 0 && len(g.offsets) == 0 && g.stored == nil && g.savedEpoch == 0 &&
-		!g.retained && len(g.staged)+g.staging+g.committing == 0
+	inUse := !g.vacant() || len(g.pending) > 0 || g.retained
+	hasRecords := len(g.offsets) > 0 || g.stored != nil || g.savedEpoch != 0
+	hasPendingWrites := len(g.staged)+g.staging+g.committing != 0
+	return !inUse && !hasRecords && !hasPendingWrites
 }
 
 // vacant reports whether the group has no members. Clients that got a member id but have not joined do not count.

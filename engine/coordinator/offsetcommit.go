@@ -80,7 +80,8 @@ func (s *Shard) commit(req *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitRes
 	if code != codeNone {
 		return nil, code
 	}
-	if len(list) == 0 && g == nil && namesPartition(resp) && s.admitsGroup(req.Group) {
+	createsEmptyGroup := len(list) == 0 && g == nil && namesPartition(resp)
+	if createsEmptyGroup && s.admitsGroup(req.Group) {
 		s.group(req.Group).retained = true
 	}
 	growth, refused := s.admitOffsets(req.Group, g, list)

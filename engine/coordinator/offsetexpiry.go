@@ -37,9 +37,11 @@ func (s *Shard) expire() (failed error) {
 		}
 		s.mu.Unlock()
 		for range step {
-			if code := s.await(s.ctx, done); s.ctx.Err() != nil {
+			code := s.await(s.ctx, done)
+			if s.ctx.Err() != nil {
 				return ErrLost
-			} else if code != codeNone {
+			}
+			if code != codeNone {
 				failed = fmt.Errorf("append the tombstones of expired offsets: Kafka error %d", code)
 			}
 		}
@@ -59,7 +61,8 @@ func (s *Shard) expired(g *group, nowMS, keepMS int64, current bool) (old map[to
 			since = max(since, g.sinceMS)
 		}
 		deleted := current && s.offsetAt(g, p, true) == nil
-		if deleted || !all && !reads[p.topic] && nowMS >= cmp.Or(o.expireMS, since+keepMS) {
+		outlived := !all && !reads[p.topic] && nowMS >= cmp.Or(o.expireMS, since+keepMS)
+		if deleted || outlived {
 			put(&old, p, true)
 		}
 	}

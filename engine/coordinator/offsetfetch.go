@@ -53,7 +53,8 @@ func (s *Shard) offsets(ctx context.Context, req *kmsg.OffsetFetchRequestGroup,
 		resp.ErrorCode = codeLoading
 		return resp
 	}
-	if (req.MemberID != nil || req.MemberEpoch >= 0) && g != nil && g.usesConsumerProtocol() {
+	namesMember := req.MemberID != nil || req.MemberEpoch >= 0
+	if namesMember && g != nil && g.usesConsumerProtocol() {
 		_, resp.ErrorCode = g.checkMember(*cmp.Or(req.MemberID, new("")), req.MemberEpoch)
 		if resp.ErrorCode != codeNone {
 			return resp
@@ -82,7 +83,9 @@ func (s *Shard) topicOffsets(g *group, t *kmsg.OffsetFetchRequestGroupTopic,
 		if stable && g != nil && len(g.staged[at]) > 0 {
 			rp.ErrorCode = codeUnstableOffset
 		} else if o := s.offsetAt(g, at, current); o != nil {
-			rp.Offset, rp.LeaderEpoch, *rp.Metadata = o.at, o.epoch, o.metadata
+			rp.Offset = o.at
+			rp.LeaderEpoch = o.epoch
+			*rp.Metadata = o.metadata
 		}
 		rt.Partitions = append(rt.Partitions, rp)
 	}
@@ -102,7 +105,9 @@ func (s *Shard) offsetAt(g *group, p topicPartition, current bool) *offset {
 		return nil
 	}
 	o := g.offsets.get(p)
-	if info, known := s.cfg.Topics(p.topic); o == nil || o.isOfOtherTopic(info) || !known && current {
+	info, known := s.cfg.Topics(p.topic)
+	topicDeleted := !known && current
+	if o == nil || o.isOfOtherTopic(info) || topicDeleted {
 		return nil
 	}
 	return o

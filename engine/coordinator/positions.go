@@ -41,7 +41,11 @@ func (s *Shard) AppendPositions(list []Position) []Position {
 		}
 		reads, all := g.subscribed()
 		for p := range g.offsets.all {
-			if o := s.offsetAt(g, p, true); o != nil && o.at >= 0 && (at.Members == 0 || all || reads[p.topic]) {
+			o := s.offsetAt(g, p, true)
+			if o == nil || o.at < 0 {
+				continue
+			}
+			if at.Members == 0 || all || reads[p.topic] {
 				at.Topic = p.topic
 				at.Partition = ids.Partition(p.partition)
 				at.Offset = ids.Offset(o.at)

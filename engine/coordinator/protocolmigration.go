@@ -192,7 +192,9 @@ func (s *Shard) downgrade(g *group, w *batch) {
 	g.assignedEpoch = 0
 	g.topics = nil
 	g.ahead = false
-	g.phase, g.protocol, g.leader = stable, g.selectProtocol(), ""
+	g.phase = stable
+	g.protocol = g.selectProtocol()
+	g.leader = ""
 	g.stored = g.record(w.nowMS)
 	w.add(epochKey(g.name), nil)
 	w.add(groupKey(g.name), g.stored)
@@ -326,8 +328,9 @@ func (s *Shard) syncConsumers(g *group, req *kmsg.SyncGroupRequest) *syncResult 
 		return &syncResult{code: code}
 	}
 	protocol := m.classic.Protocols[0].Name
-	if req.ProtocolType != nil && *req.ProtocolType != kindConsumer ||
-		req.Protocol != nil && *req.Protocol != protocol {
+	otherType := req.ProtocolType != nil && *req.ProtocolType != kindConsumer
+	otherProtocol := req.Protocol != nil && *req.Protocol != protocol
+	if otherType || otherProtocol {
 		return &syncResult{code: codeInconsistentProtocol}
 	}
 	outdated := m.epoch < g.epoch && (m.epoch < g.assignedEpoch || !g.defersAssignment())
@@ -348,7 +351,10 @@ func (s *Shard) heartbeatConsumers(g *group, req *kmsg.HeartbeatRequest) int16 {
 		return code
 	}
 	s.updateTargets(g) // A subscribed topic may have changed.
-	if m.epoch < g.assignedEpoch || len(m.revoking) > 0 || !m.target.subsetOf(m.held) && len(g.taken(m)) == 0 {
+	if m.epoch < g.assignedEpoch || len(m.revoking) > 0 {
+		return m.askToJoin()
+	}
+	if !m.target.subsetOf(m.held) && len(g.taken(m)) == 0 { // the partitions that the member lacks have been released
 		return m.askToJoin()
 	}
 	return codeNone

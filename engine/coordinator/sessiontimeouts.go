@@ -7,13 +7,15 @@ import (
 
 // handleDeadlines handles a group's expired session, sync and join deadlines. mu must be held.
 func (s *Shard) handleDeadlines(g *group, now time.Time) {
-	absent := (g.phase == completing || g.phase == stable && g.waitsForSync()) && !now.Before(g.syncDeadline)
+	syncing := g.phase == completing || g.phase == stable && g.waitsForSync()
+	absent := syncing && !now.Before(g.syncDeadline)
 	if absent {
 		g.syncDeadline = now.Add(max(g.rebalanceTimeout(), time.Second))
 	}
 	var gone []*member
 	for _, m := range g.members {
-		if !m.waits() && now.Sub(m.lastSeen) >= m.session || absent && !m.hasSynced {
+		sessionExpired := !m.waits() && now.Sub(m.lastSeen) >= m.session
+		if sessionExpired || absent && !m.hasSynced {
 			gone = append(gone, m)
 		}
 	}

@@ -159,7 +159,8 @@ func (s *Shard) housekeep() {
 		case <-s.ctx.Done():
 			return
 		}
-		if err := errors.Join(s.expire(), s.compact()); s.ctx.Err() == nil {
+		err := errors.Join(s.expire(), s.compact())
+		if s.ctx.Err() == nil {
 			problem.Attempt(s.cfg.Logger, problem.TaskFailing, task, err)
 		}
 	}

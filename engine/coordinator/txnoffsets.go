@@ -52,13 +52,14 @@ func (s *Shard) CommitInTransaction(ctx context.Context, req *kmsg.OffsetCommitR
 // always commit. Source: KIP-447, and Kafka's OffsetMetadataManager.validateTransactionalOffsetCommit.
 func (s *Shard) transactionCommitter(req *kmsg.OffsetCommitRequest) (*group, int16) {
 	g := s.groups[req.Group]
+	noMembers := g == nil || g.vacant()
+	anonymous := req.MemberID == "" && req.InstanceID == nil
 	switch {
 	case len(req.Group) > groupBytesMax:
 		return nil, codeInvalidGroup
 	case s.state != nil:
 		return nil, CodeOf(s.state)
-	case req.Generation < 0 && (g == nil || g.vacant() || req.MemberID == "" && req.InstanceID == nil),
-		mutant.Zombies.On():
+	case req.Generation < 0 && (noMembers || anonymous), mutant.Zombies.On():
 		return g, codeNone
 	case g == nil:
 		return nil, codeIllegalGeneration
