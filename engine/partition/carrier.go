@@ -61,8 +61,10 @@ func (c *carrier) from() ids.Offset {
 
 // isCarrier reports whether a log entry's non-empty data is a carrier.
 func isCarrier(data []byte) bool {
-	return len(data) >= headerBytes && !isCommand(data) && int32(binary.BigEndian.Uint32(data[posLastDelta:])) == -1 &&
-		data[posAttrs+1]&attrControl != 0
+	if len(data) < headerBytes || isCommand(data) {
+		return false
+	}
+	return int32(binary.BigEndian.Uint32(data[posLastDelta:])) == -1 && data[posAttrs+1]&attrControl != 0
 }
 
 // seal writes the header into the first headerBytes of b, which the body follows.
@@ -102,7 +104,8 @@ func readCarrier(data []byte) carrier {
 
 // check returns an error unless the carrier can be appended to a log that ends at the given offset.
 func (c *carrier) check(end ids.Offset) error {
-	if c.kind > carriesAborted && c.kind != carriesPart && c.kind != carriesMask || c.end <= 0 || c.end > end {
+	knownKind := c.kind <= carriesAborted || c.kind == carriesPart || c.kind == carriesMask
+	if !knownKind || c.end <= 0 || c.end > end {
 		return fmt.Errorf("%w: a carrier of kind %d describes offsets up to %d, and the log ends at %d",
 			ErrInvalidBatch, c.kind, c.end, end)
 	}
@@ -139,7 +142,8 @@ func (p *Partition) publishCarrier(e *replica.Entry) {
 	p.extended = true
 	c := readCarrier(e.Data)
 	next := piece{e.Index, c.end, c.low, originalBytes(e.Data)}
-	switch p.countCarrier(c.kind&carriesFirst != 0, next.bytes); c.kind {
+	p.countCarrier(c.kind&carriesFirst != 0, next.bytes)
+	switch c.kind {
 	case carriesAborted:
 		p.aborted.moveOut(e.Index, &c)
 	case carriesPart, carriesMask:

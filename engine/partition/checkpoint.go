@@ -120,9 +120,11 @@ func (p *Partition) restore(b []byte) error {
 	}
 	version := b[0]
 	if version == stateKeeps {
-		p.producers.keeps, p.producers.expiryMS, version = true, int64(d.u64()), d.u8()
-		d.bad = p.producers.expiryMS < 0 || version != stateVersion && version != stateExtended &&
-			version != stateStepped
+		p.producers.keeps = true
+		p.producers.expiryMS = int64(d.u64())
+		version = d.u8()
+		knownVersion := version == stateVersion || version == stateExtended || version == stateStepped
+		d.bad = p.producers.expiryMS < 0 || !knownVersion
 	}
 	p.stepped = version == stateStepped
 	p.extended = version == stateExtended || p.stepped
@@ -148,7 +150,8 @@ func (p *Partition) restore(b []byte) error {
 	if p.extended {
 		p.restoreExtension(d)
 	}
-	if d.short || len(d.b) > 0 || p.start < 0 || d.bad {
+	wrongLength := d.short || len(d.b) > 0
+	if wrongLength || p.start < 0 || d.bad {
 		return fmt.Errorf("%w: the state has an out-of-range field or a wrong length", ErrCheckpoint)
 	}
 	return nil
@@ -172,7 +175,10 @@ func (t *producers) decode(d *decoder, extended bool) {
 	seen := int64(d.u64())
 	epoch := int16(d.u16())
 	n := d.u8()
-	if _, known := t.slots[id]; known || id < 0 || epoch < 0 || n == 0 && !extended || n > rememberedBatches {
+	_, duplicate := t.slots[id]
+	negative := id < 0 || epoch < 0
+	wrongMemoCount := n == 0 && !extended || n > rememberedBatches
+	if duplicate || negative || wrongMemoCount {
 		d.bad, d.b = true, nil
 		d.short = true
 		return
@@ -182,7 +188,9 @@ func (t *producers) decode(d *decoder, extended bool) {
 	for ; n > 0; n-- {
 		m := batchMemo{base: ids.Offset(d.u64()), maxMS: int64(d.u64()), firstSeq: int32(d.u32()),
 			delta: int32(d.u32())}
-		d.bad = d.bad || m.base < 0 || m.firstSeq < 0 || m.delta < 0
+		if m.base < 0 || m.firstSeq < 0 || m.delta < 0 {
+			d.bad = true
+		}
 		p.add(m)
 	}
 	if extended {

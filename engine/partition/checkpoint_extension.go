@@ -71,7 +71,9 @@ func (p *Partition) restoreExtension(d *decoder) {
 		u := unstable{ids.ProducerID(d.varint()), int16(d.varint()), offset(), offset()}
 		if u.marker < 0 {
 			known := p.producers.find(u.producer)
-			open, d.bad = open+1, d.bad || known == nil || !known.open || p.openIndex(u.producer) >= 0
+			inTransaction := known != nil && known.open
+			d.bad = d.bad || !inTransaction || p.openIndex(u.producer) >= 0
+			open++
 		}
 		if n := len(p.unstable); n > 0 && u.first < p.unstable[n-1].first {
 			d.bad = true
@@ -86,11 +88,14 @@ func (p *Partition) restoreExtension(d *decoder) {
 	tombstoneMS := d.varint()
 	dirty := d.varint()
 	g := wholeGeneration(horizon, d.pieces(), tombstoneMS)
-	p.dirtyBytes, p.unfinished, p.generation = dirty, d.pieces(), g
+	p.dirtyBytes = dirty
+	p.unfinished = d.pieces()
+	p.generation = g
 	for n := d.count(2); n > 0; n-- {
 		p.carriers = append(p.carriers, carrierRun{offset(), d.varint()})
 	}
-	d.bad = d.bad || open != p.producers.open || g.horizon < 0 || (g.horizon > 0) != (len(g.pieces) > 0)
+	wrongHorizon := g.horizon < 0 || (g.horizon > 0) != (len(g.pieces) > 0)
+	d.bad = d.bad || open != p.producers.open || wrongHorizon
 	if p.stepped {
 		p.restoreSteps(d)
 	}

@@ -88,9 +88,10 @@ func (g *generation) needsRewrite(s *Settings, c *Situation, start ids.Offset) b
 			}
 			start = pieces[0].end
 		}
-		if r.tombstoneMS > 0 && c.PastMS-r.tombstoneMS-s.DeleteRetentionMS/2 >= s.DeleteRetentionMS ||
-			c.moves(r.mask, 0, false) || r.garbage > 0 &&
-			(c.PastMS-r.garbageMS >= s.MaxCompactionLagMS || float64(r.garbage) > c.garbageShare(s)*float64(bytes)) {
+		tombstoneDue := r.tombstoneMS > 0 && c.PastMS-r.tombstoneMS-s.DeleteRetentionMS/2 >= s.DeleteRetentionMS
+		garbageDue := r.garbage > 0 &&
+			(c.PastMS-r.garbageMS >= s.MaxCompactionLagMS || float64(r.garbage) > c.garbageShare(s)*float64(bytes))
+		if tombstoneDue || c.moves(r.mask, 0, false) || garbageDue {
 			return true
 		}
 	}
@@ -99,7 +100,9 @@ func (g *generation) needsRewrite(s *Settings, c *Situation, start ids.Offset) b
 
 // moves reports whether a carrier, or the original batches from an offset on, must be rewritten.
 func (c *Situation) moves(carrier ids.LogIndex, from ids.Offset, original bool) bool {
-	return carrier > 0 && carrier < c.MoveBefore || original && from < c.MoveBelow
+	movesCarrier := carrier > 0 && carrier < c.MoveBefore
+	movesOriginals := original && from < c.MoveBelow
+	return movesCarrier || movesOriginals
 }
 
 // Reclaimable returns the size of the records that compaction has found to be needed, and an estimate of the size of
@@ -118,7 +121,9 @@ func (p *Partition) Garbage() int64 {
 
 func (p *Partition) sizes(storedBytes int64) (clean, garbage, dirty int64) {
 	p.mu.Lock()
-	g, start, dirty := p.generation, p.start, p.dirtyBytes
+	g := p.generation
+	start := p.start
+	dirty = p.dirtyBytes
 	p.mu.Unlock()
 	if g.horizon == 0 {
 		dirty = storedBytes
@@ -156,14 +161,17 @@ func (p *Partition) uncleanedDue(s *Settings, c *Situation) bool {
 		return !errors.Is(err, ErrOffsetOutOfRange) // the round reports the error
 	}
 	age := c.PastMS - p.writtenMS(b)
-	full := dirty >= min(s.SegmentBytes, CompactedFileBytes) || s.SegmentMS > 0 && age >= s.SegmentMS || crowded(old)
+	segmentExpired := s.SegmentMS > 0 && age >= s.SegmentMS
+	full := dirty >= min(s.SegmentBytes, CompactedFileBytes) || segmentExpired || crowded(old)
 	if s.MinCompactionLagMS > 0 && ripe(old) && matured < end { // only old records count toward the ratio
 		young, err := p.liveByTime(c.PastMS-s.MinCompactionLagMS+1, max(from, matured))
 		if err == nil && young.Offset >= 0 && young.Offset < end {
 			old *= float64(young.Offset-from) / float64(end-from)
 		}
 	}
-	return (ripe(old) && full || age >= s.MaxCompactionLagMS && rested) && !p.tooYoung(s, b, c.PastMS)
+	overdue := age >= s.MaxCompactionLagMS && rested
+	due := ripe(old) && full || overdue
+	return due && !p.tooYoung(s, b, c.PastMS)
 }
 
 // tooYoung reports whether min.compaction.lag.ms protects a batch.

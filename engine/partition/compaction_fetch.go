@@ -42,7 +42,8 @@ func (p *Partition) readPiece(g *generation, at piece, args ReadArgs, limit ids.
 	}
 	full, before := false, len(res.Batches)
 	err = eachInBody(body, at, args.Offset, func(b []byte, _ int64) bool {
-		full = baseOffset(b) >= limit || res.Bytes+len(b) > args.MaxBytes && (!args.One || res.Bytes > 0)
+		tooLarge := res.Bytes+len(b) > args.MaxBytes && (!args.One || res.Bytes > 0)
+		full = baseOffset(b) >= limit || tooLarge
 		if !full {
 			res.Batches, res.Bytes = append(res.Batches, b), res.Bytes+len(b)
 		}

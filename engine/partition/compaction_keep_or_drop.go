@@ -7,12 +7,16 @@ func (w *window) examine(u *unit) error {
 	for i := range u.batches {
 		b := &u.batches[i]
 		in, last := readInfo(b.data), endOffset(b.data) == w.target
-		if u.original() && (in.Transactional() && !mutant.LazyAborted.On() || in.Records == 0 ||
-			in.lacksMaxTime()) {
-			u.urgent = true // the list of aborted transactions ends at the horizon, and a piece needs its true time
+		if u.original() {
+			// The list of aborted transactions ends at the horizon, and a piece needs its true time.
+			transactional := in.Transactional() && !mutant.LazyAborted.On()
+			if transactional || in.Records == 0 || in.lacksMaxTime() {
+				u.urgent = true
+			}
 		}
 		if control := in.Attributes&attrControl != 0; b.gone || control || in.Records == 0 {
-			if b.gone = b.gone || !last || !control; b.gone {
+			b.gone = b.gone || !last || !control
+			if b.gone {
 				u.garbage += int64(len(b.data))
 			}
 			continue
@@ -22,12 +26,17 @@ func (w *window) examine(u *unit) error {
 		dead := 0
 		previousDead := false
 		err := eachRecord(b.data, w.round.inflated, func(r *Record) {
-			left, all = left-1, all+len(r.rest)
+			left--
+			all += len(r.rest)
 			removed := w.judge(u, r, b.cleanedMS, last && left == 0)
-			if run := (offsetRun{r.Offset, r.Offset + 1}); removed && previousDead {
-				u.dead[len(u.dead)-1].end, dead = run.end, dead+len(r.rest)
-			} else if removed {
-				u.dead, dead = u.dead.add(run), dead+len(r.rest)
+			if removed {
+				run := offsetRun{r.Offset, r.Offset + 1}
+				if previousDead {
+					u.dead[len(u.dead)-1].end = run.end
+				} else {
+					u.dead = u.dead.add(run)
+				}
+				dead += len(r.rest)
 			}
 			previousDead = removed
 		})
@@ -53,11 +62,12 @@ func tombstoneDate(batch []byte, nowMS int64) int64 {
 // the end of the log.
 func (w *window) judge(u *unit, r *Record, cleanedMS int64, last bool) (removed bool) {
 	superseded, deleted := w.round.keys.supersedes(r.Key, r.Offset)
+	obsolete := r.Key == nil || r.Offset < w.from
 	switch {
 	case last:
 		u.urgent = u.urgent || r.Value == nil && u.original()
 		return false
-	case r.Key == nil || r.Offset < w.from || deleted && !mutant.KeepDeleted.On():
+	case obsolete || deleted && !mutant.KeepDeleted.On():
 		u.urgent = true
 		return true
 	case superseded || w.masked.has(r.Offset):
@@ -67,8 +77,8 @@ func (w *window) judge(u *unit, r *Record, cleanedMS int64, last bool) (removed 
 	}
 	expired := w.PastMS-cleanedMS >= w.round.settings.DeleteRetentionMS && !u.original() ||
 		mutant.DropTombstones.On()
-	u.urgent = u.urgent || expired || u.original()
-	if !expired { // only a carrier can store a tombstone's date
+	u.urgent = u.urgent || expired || u.original() // only a carrier can store a tombstone's date
+	if !expired {
 		u.tombstoneMS = earliest(u.tombstoneMS, max(cleanedMS, 1))
 	}
 	return expired

@@ -92,7 +92,8 @@ func (m *keyMap) put(key []byte, offset ids.Offset, tombstone bool) (previous id
 	}
 	previous = m.base + ids.Offset(s.after) - 1
 	if s.after == 0 {
-		m.used, previous = m.used+1, -1
+		m.used++
+		previous = -1
 	}
 	want.after = uint32(offset-m.base) + 1
 	*s = want

@@ -78,7 +78,10 @@ func (a *arrivals) endAt(ms int64) (end ids.Offset) {
 // measureEarlier accounts for the uncleaned records that arrived before New, so that they count toward the limit on the
 // size of recent records. All uncleaned records begin at the given offset and have the given size.
 func (a *arrivals) measureEarlier(from ids.Offset, uncleanedBytes int64) {
-	if a.aged == (arrival{}) && len(a.recent) > 0 && from < a.recent[0].end && uncleanedBytes > a.bytes {
+	if a.aged != (arrival{}) || len(a.recent) == 0 {
+		return
+	}
+	if from < a.recent[0].end && uncleanedBytes > a.bytes {
 		a.aged = arrival{end: from, bytes: a.bytes - uncleanedBytes}
 	}
 }

@@ -199,10 +199,18 @@ func (w *window) isSmall(u *unit) bool { return u.bytes < int64(w.PieceBytes/sma
 
 // worthRewriting reports whether a unit is rewritten regardless of its neighbours.
 func (w *window) worthRewriting(u *unit) bool {
+	emptyCarrier := u.index > 0 && len(u.batches) == 0
+	if u.urgent || w.moves(u.index, u.from, u.original()) || emptyCarrier {
+		return true
+	}
+	if u.garbage <= 0 {
+		return false
+	}
 	maskFull := len(w.left)+len(u.dead) > w.PieceBytes/binary.MaxVarintLen32
-	return u.urgent || w.moves(u.index, u.from, u.original()) || u.index > 0 && len(u.batches) == 0 ||
-		u.garbage > 0 && (w.overdue || w.isSmall(u) || maskFull ||
-			float64(u.garbage) >= w.garbageShare(w.round.settings)*float64(u.bytes))
+	if w.overdue || w.isSmall(u) || maskFull {
+		return true
+	}
+	return float64(u.garbage) >= w.garbageShare(w.round.settings)*float64(u.bytes)
 }
 
 // decide rewrites a unit, keeps it, or holds it until the next unit is known.
@@ -212,12 +220,18 @@ func (w *window) decide(u *unit) error {
 	}
 	s, held := w.round.settings, w.held
 	small, near := w.isSmall(u), !exceedsSpan(s, u.maxMS-w.previous)
-	w.at, w.held, w.tombstoneMS = u.end, nil, earliest(w.tombstoneMS, u.tombstoneMS)
+	w.at = u.end
+	w.held = nil
+	w.tombstoneMS = earliest(w.tombstoneMS, u.tombstoneMS)
 	if !u.empty() {
 		w.previous = u.maxMS
 	}
-	rewrite := w.worthRewriting(u) || u.empty() && w.rewrote && held == nil ||
-		small && near && !u.empty() && (held == nil && w.rewrote || held != nil && held.index+u.index > 0)
+	followsRewrite := held == nil && w.rewrote
+	pairHasCarrier := held != nil && held.index+u.index > 0
+	mergeable := small && near && !u.empty()
+	merges := mergeable && (followsRewrite || pairHasCarrier)
+	extendsRewrite := u.empty() && followsRewrite
+	rewrite := w.worthRewriting(u) || extendsRewrite || merges
 	if held != nil {
 		if err := w.settle(held, rewrite && near); err != nil {
 			return err
@@ -309,8 +323,7 @@ func (b *pieceBuilder) begin(rewriting bool) (err error) {
 // keep passes over a unit that stays as it is.
 func (b *pieceBuilder) keep(u *unit) error {
 	err := b.begin(false)
-	if err == nil && b.bytes > 0 && (!u.original() || b.bytes+u.bytes > int64(originalPieces*b.w.PieceBytes) ||
-		b.span.ends(b.w.round.settings, u.maxMS)) {
+	if err == nil && b.bytes > 0 && b.endsBefore(u) {
 		err = b.flush()
 	}
 	if !u.original() {
@@ -324,6 +337,12 @@ func (b *pieceBuilder) keep(u *unit) error {
 	b.maxMS = max(b.maxMS, u.maxMS)
 	b.bytes += u.bytes
 	return err
+}
+
+// endsBefore reports whether the current piece of original batches cannot be extended by a unit.
+func (b *pieceBuilder) endsBefore(u *unit) bool {
+	tooLarge := b.bytes+u.bytes > int64(originalPieces*b.w.PieceBytes)
+	return !u.original() || tooLarge || b.span.ends(b.w.round.settings, u.maxMS)
 }
 
 // add appends a cleaned batch. If the batch does not fit, add first appends the current piece to the log.

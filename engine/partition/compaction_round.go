@@ -157,7 +157,8 @@ func (r *Round) mapKeys(c *Stepping) error {
 			return false, nil
 		}
 		r.sketches.begin(b, aborted, c.PieceBytes, len(r.keys.slots))
-		r.mapped, r.mappedBytes = endOffset(b), r.mappedBytes+int64(len(b))
+		r.mapped = endOffset(b)
+		r.mappedBytes += int64(len(b))
 		if !leavesRecord {
 			return true, nil
 		}
@@ -216,7 +217,8 @@ func (p *Partition) eachLive(from, to ids.Offset, s *scan, each func(b []byte, a
 		if err == nil && len(res.Batches) == 0 {
 			err = errNoCarrier // the replica has installed a snapshot meanwhile
 		}
-		s.budget, s.left = s.budget-int64(res.Bytes), s.left-int64(res.Bytes)
+		s.budget -= int64(res.Bytes)
+		s.left -= int64(res.Bytes)
 		if err == nil && s.pace != nil {
 			err = s.pace(res.Bytes)
 		}
@@ -238,8 +240,10 @@ var errReconfigured = errors.New("the topic's configs have changed during the pa
 
 // CheckPass returns an error if these settings protect more records than the settings with which a pass began.
 func (s *Settings) CheckPass(began *Settings) error {
-	if !s.Compact || !began.Compact ||
-		s.MinCompactionLagMS > began.MinCompactionLagMS || s.DeleteRetentionMS > began.DeleteRetentionMS {
+	if !s.Compact || !began.Compact {
+		return errReconfigured
+	}
+	if s.MinCompactionLagMS > began.MinCompactionLagMS || s.DeleteRetentionMS > began.DeleteRetentionMS {
 		return errReconfigured
 	}
 	return nil

@@ -58,8 +58,11 @@ func (s *sketches) begin(b []byte, aborted bool, pieceBytes, slots int) {
 	k.end = endOffset(b)
 	k.bytes += int64(len(b))
 	k.maxMS = max(k.maxMS, ms)
-	k.irregular = k.irregular || aborted || in.Transactional() || in.Attributes&attrControl != 0 ||
-		int64(in.Records) != int64(endOffset(b)-baseOffset(b)) || in.lacksMaxTime()
+	transactional := aborted || in.Transactional() || in.Attributes&attrControl != 0
+	sparse := int64(in.Records) != int64(endOffset(b)-baseOffset(b))
+	if transactional || sparse || in.lacksMaxTime() {
+		k.irregular = true
+	}
 	for len(s.superseded)*64 < int(k.end-from) {
 		s.superseded = append(s.superseded, 0)
 	}
@@ -103,7 +106,8 @@ const unevenFactor, looseDivisor = 2, 50
 // unit returns a sketch as a unit without batches, whose garbage is an upper bound. It returns nil if the batches must
 // be read.
 func (s *sketches) unit(k *sketch, settings *Settings) *unit {
-	if k.irregular || s.tombstones && !mutant.SketchDeleted.On() || exceedsSpan(settings, k.maxMS-k.firstMS) {
+	keyDeleted := s.tombstones && !mutant.SketchDeleted.On()
+	if k.irregular || keyDeleted || exceedsSpan(settings, k.maxMS-k.firstMS) {
 		return nil
 	}
 	u := &unit{piece: piece{end: k.end, maxMS: k.maxMS, bytes: k.bytes}, from: k.from, firstMS: k.firstMS}

@@ -83,9 +83,15 @@ func (s *step) encode() []byte {
 
 func readStep(data []byte) (s step) {
 	d := decoder{b: data[2:]}
-	s.after, s.parts, s.flags = int64(d.u64()), d.u32(), d.u8()
-	s.from, s.end, s.target = ids.Offset(d.u64()), ids.Offset(d.u64()), ids.Offset(d.u64())
-	s.garbage, s.garbageMS, s.tombstoneMS = int64(d.u64()), int64(d.u64()), int64(d.u64())
+	s.after = int64(d.u64())
+	s.parts = d.u32()
+	s.flags = d.u8()
+	s.from = ids.Offset(d.u64())
+	s.end = ids.Offset(d.u64())
+	s.target = ids.Offset(d.u64())
+	s.garbage = int64(d.u64())
+	s.garbageMS = int64(d.u64())
+	s.tombstoneMS = int64(d.u64())
 	s.bytesPerOffset = d.u32()
 	return s
 }
@@ -130,8 +136,8 @@ func (p *Partition) commitStep(index ids.LogIndex, s *step) {
 	if s.parts == 0 {
 		parts = nil
 	}
-	if s.after != old.steps || len(parts) != int(s.parts) || s.from > s.end || s.end > s.target ||
-		s.target > p.index.end {
+	validRange := s.from <= s.end && s.end <= s.target && s.target <= p.index.end
+	if s.after != old.steps || len(parts) != int(s.parts) || !validRange {
 		return
 	}
 	g := *old
@@ -183,7 +189,8 @@ func (g *generation) replace(index ids.LogIndex, s *step, parts []part) bool {
 		if n := len(inside); c.from > s.from && (n == 0 || inside[n-1].end < c.from) {
 			inside = append(inside, piece{end: c.from, maxMS: noTime})
 		}
-		inside, at = appendPiece(inside, c.piece), c.end
+		inside = appendPiece(inside, c.piece)
+		at = c.end
 		if !c.original() {
 			g.revision = index
 		}
@@ -253,9 +260,13 @@ func (p *Partition) appendSteps(b []byte) []byte {
 
 func (p *Partition) restoreSteps(d *decoder) {
 	g := p.generation
-	offset, index := func() ids.Offset { return ids.Offset(d.varint()) },
-		func() ids.LogIndex { return ids.LogIndex(d.varint()) }
-	g.steps, g.revision, g.cursor, g.target, g.ranges = d.varint(), index(), offset(), offset(), nil
+	offset := func() ids.Offset { return ids.Offset(d.varint()) }
+	index := func() ids.LogIndex { return ids.LogIndex(d.varint()) }
+	g.steps = d.varint()
+	g.revision = index()
+	g.cursor = offset()
+	g.target = offset()
+	g.ranges = nil
 	var end ids.Offset
 	for n := d.count(5); n > 0; n-- {
 		r := checkedRange{offset(), index(), d.varint(), d.varint(), d.varint()}
@@ -266,5 +277,6 @@ func (p *Partition) restoreSteps(d *decoder) {
 	for n := d.count(6); n > 0; n-- {
 		p.parts = append(p.parts, part{piece{index(), offset(), d.varint(), d.varint()}, offset(), d.u8() == 1})
 	}
-	d.bad = d.bad || end != g.horizon || len(g.pieces) > 0 && g.pieces[len(g.pieces)-1].end != end
+	piecesEndElsewhere := len(g.pieces) > 0 && g.pieces[len(g.pieces)-1].end != end
+	d.bad = d.bad || end != g.horizon || piecesEndElsewhere
 }

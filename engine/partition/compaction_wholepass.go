@@ -151,7 +151,9 @@ func (s *pass) copy(b []byte, cleanedMS int64, expired bool) error {
 			return true
 		}
 		superseded, _ := s.keys.supersedes(r.Key, r.Offset)
-		keep := r.Key != nil && (r.Value != nil || !expired) && r.Offset >= s.start && !superseded
+		obsolete := r.Key == nil || r.Offset < s.start
+		expiredTombstone := r.Value == nil && expired
+		keep := !obsolete && !expiredTombstone && !superseded
 		tombstones = tombstones || keep && r.Value == nil
 		return keep
 	})

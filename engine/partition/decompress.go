@@ -122,8 +122,8 @@ func inflateZstd(src []byte, limit int64, use func(io.Reader) error) error {
 		back()
 		far := limit-out.left+zstdBlockMax > int64(window) // the output had filled the zstd window
 		wider := far && window < claimed || errors.Is(out.err, zstd.ErrWindowSizeExceeded)
-		if out.err == nil || out.err == io.EOF || errors.Is(out.err, ErrBatchTooLarge) || !wider ||
-			window == windowBytesMax {
+		conclusive := out.err == nil || out.err == io.EOF || errors.Is(out.err, ErrBatchTooLarge)
+		if conclusive || !wider || window == windowBytesMax {
 			return err
 		}
 	}

@@ -25,8 +25,9 @@ func (p *Partition) forgetUnapplied() {
 	p.published = p.applied
 	p.unfinished = nil
 	p.parts = nil
+	g := p.generation
 	// Without its generation or its list of aborted transactions, a range of offsets cannot be served.
-	if g := p.generation; p.stepped {
+	if p.stepped {
 		p.generation = g.withoutLost(p.applied, end)
 	} else if g.horizon > 0 && g.pieces[len(g.pieces)-1].index > p.applied {
 		start = max(start, g.horizon)

@@ -41,8 +41,12 @@ func originalBytes(data []byte) int64 {
 
 // SameEntry implements replica.Shortener.
 func (p *Partition) SameEntry(a, b []byte) bool {
-	return (IsHollow(a) || IsHollow(b)) && min(len(a), len(b)) >= headerBytes && baseOffset(a) == baseOffset(b) &&
-		originalBytes(a) == originalBytes(b) && bytes.Equal(a[posAttrs:headerBytes], b[posAttrs:headerBytes])
+	eitherHollow := IsHollow(a) || IsHollow(b)
+	if !eitherHollow || min(len(a), len(b)) < headerBytes {
+		return false
+	}
+	return baseOffset(a) == baseOffset(b) && originalBytes(a) == originalBytes(b) &&
+		bytes.Equal(a[posAttrs:headerBytes], b[posAttrs:headerBytes])
 }
 
 var _ replica.Shortener = (*Partition)(nil)
@@ -54,7 +58,8 @@ func (p *Partition) checkHollow(g *generation, data []byte, end ids.Offset) erro
 	epoch := ids.LeaderEpoch(binary.BigEndian.Uint32(data[HollowBytes-4:]))
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.generation == g && end > p.start && p.epochs.latest() > epoch || mutant.ServeHollow.On() {
+	lost := p.generation == g && end > p.start && p.epochs.latest() > epoch
+	if lost || mutant.ServeHollow.On() {
 		return nil
 	}
 	return errNoCarrier
@@ -165,8 +170,10 @@ func (o *Obsolete) Covers(index ids.LogIndex, base, end ids.Offset) bool {
 		_, needed := slices.BinarySearch(o.carriers, index)
 		return index <= o.known && !needed
 	}
-	return end <= o.Version.LogStart ||
-		end <= o.g.horizon && (!o.g.from(end - 1)[0].original() || mutant.FreeOriginals.On())
+	if end <= o.Version.LogStart {
+		return true
+	}
+	return end <= o.g.horizon && (!o.g.from(end - 1)[0].original() || mutant.FreeOriginals.On())
 }
 
 // CoversEntry is like Covers for the data of any entry.
@@ -220,7 +227,11 @@ type Needed struct {
 // no keys or values and that a lagging replica needs in full: a marker, or a list of aborted transactions.
 func (o *Obsolete) Hollow(data []byte) []byte {
 	in := readInfo(data)
-	if IsHollow(data) || in.Attributes&attrControl != 0 && (!isCarrier(data) || data[posAttrs] == carriesAborted) {
+	if IsHollow(data) {
+		return data
+	}
+	neededInFull := in.Attributes&attrControl != 0 && (!isCarrier(data) || data[posAttrs] == carriesAborted)
+	if neededInFull {
 		return data
 	}
 	b := append(append(make([]byte, 0, HollowBytes), data[:headerBytes]...), hollowMagic...)

@@ -115,8 +115,10 @@ func (x *hotIndex) tail() *hotChunk {
 
 // fits reports whether the chunk has a free slot, and a hotBatch can hold the batch's position relative to the chunk.
 func (c *hotChunk) fits(index ids.LogIndex, base ids.Offset, bytes int64) bool {
-	return len(c.batches) < chunkBatches && base-c.offset <= math.MaxUint32 &&
-		index-c.index <= math.MaxUint16 && bytes-c.before <= math.MaxUint32
+	if len(c.batches) >= chunkBatches {
+		return false
+	}
+	return base-c.offset <= math.MaxUint32 && index-c.index <= math.MaxUint16 && bytes-c.before <= math.MaxUint32
 }
 
 // hotPos locates a batch in the in-memory index, by chunk number and position within that chunk.

@@ -87,7 +87,8 @@ func (p *Partition) Expired() (last ids.LogIndex, end ids.Offset, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	x := &p.index
-	switch last, end = p.applied, x.end; {
+	last, end = p.applied, x.end
+	switch {
 	case start < x.first() || keep <= p.moved:
 		return 0, 0, false
 	case start < x.end:

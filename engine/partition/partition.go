@@ -53,7 +53,7 @@ func (c *Config) setDefaults() {
 }
 
 func (c *Config) validate() error {
-	if c.ProducersMax < 0 || c.ProducerExpiryMS < 0 || c.ParkedMax < 0 || c.AbortedPerList < 0 {
+	if min(c.ProducersMax, c.ParkedMax, c.AbortedPerList) < 0 || c.ProducerExpiryMS < 0 {
 		return fmt.Errorf("partition: limits must not be negative in config %+v", *c)
 	}
 	return nil
@@ -141,12 +141,16 @@ func New(c Config) (*Partition, error) {
 	p := &Partition{parkedMax: c.ParkedMax, parkedFull: c.ParkedFull, cold: adaptCold(c.Cold), pending: newPending(),
 		visibility: visibility{upTo: replica.ShowAll},
 		producers:  newProducers(c.ProducersMax, c.ProducerExpiryMS)}
-	p.generation, p.abortedPerList, p.arrivals = uncleaned, c.AbortedPerList, newArrivals()
-	p.producers.onForget, p.firstExpiryMS = p.refused.expire, c.ProducerExpiryMS
+	p.generation = uncleaned
+	p.abortedPerList = c.AbortedPerList
+	p.arrivals = newArrivals()
+	p.producers.onForget = p.refused.expire
+	p.firstExpiryMS = c.ProducerExpiryMS
 	p.admission.budget = c.Budget
 	p.admission.share.total = &c.Budget.producers
 	p.admission.unlimited = c.AdmitAll
-	p.refused.share.total, p.refused.totalMax = &c.Budget.refusals, c.Budget.max/refusalDivisor
+	p.refused.share.total = &c.Budget.refusals
+	p.refused.totalMax = c.Budget.max / refusalDivisor
 	p.SetSettings(c.Settings)
 	if c.Cold != nil {
 		p.applied, p.index.end = c.Cold.End()

@@ -203,7 +203,9 @@ func (p *Partition) SetPeerUse(percent int64) { p.admission.peerUse.Store(percen
 func (p *Partition) producerCount() int { return len(p.producers.slots) + p.pending.newProducers }
 
 func (p *Partition) chargeBudget() {
-	if a, n := &p.admission, p.producerCount(); a.share.own.Load() != int64(n) {
+	a := &p.admission
+	n := p.producerCount()
+	if a.share.own.Load() != int64(n) {
 		a.share.set(n)
 		a.topicShare.set(n)
 	}
@@ -268,7 +270,8 @@ func (p *Partition) producerCommands(nowMS int64) (out [][]byte) {
 		return nil
 	}
 	expiryMS := t.expiryMS
-	if wanted > 0 && (wanted != expiryMS || !t.keeps && len(t.slots) >= t.max/2) {
+	mayEvictSoon := !t.keeps && len(t.slots) >= t.max/2
+	if wanted > 0 && (wanted != expiryMS || mayEvictSoon) {
 		out, expiryMS = append(out, encodeCommand(kindKeep, uint64(wanted))), wanted
 	}
 	switch passed := nowMS - t.clockMS; {

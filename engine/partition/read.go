@@ -51,7 +51,9 @@ func (p *Partition) read(args ReadArgs) (ReadResult, error) {
 			passed, err = p.readBelowHorizon(g, args, limit, &res)
 		}
 		if passed && err == nil {
-			if err = p.readLive(g, live, limit, &res); err == nil && args.Committed && extended && res.Bytes > 0 {
+			err = p.readLive(g, live, limit, &res)
+			needsAborted := args.Committed && extended && res.Bytes > 0
+			if err == nil && needsAborted {
 				res.Aborted, err = p.abortedIn(live.Offset, endOffset(res.Batches[len(res.Batches)-1]))
 			}
 		}
@@ -161,7 +163,9 @@ func (p *Partition) plan(offset, limit ids.Offset, budget int, one bool) span {
 		sp.empty = true
 		return sp
 	}
-	sp.base, sp.lo, sp.hi = p.index.offset(at), p.index.index(at), p.index.index(last)+1
+	sp.base = p.index.offset(at)
+	sp.lo = p.index.index(at)
+	sp.hi = p.index.index(last) + 1
 	sp.bytes = p.index.start(last) - p.index.start(at)
 	sp.bytes += p.index.size(last)
 	return sp
@@ -212,8 +216,8 @@ func (sp *span) readHot() ([]replica.Entry, error) {
 
 // checkRead verifies that the log returned the entries that were looked up. It complements the checks in Apply.
 func checkRead(sp *span, entries []replica.Entry, batches [][]byte) error {
-	if len(batches) == 0 || entries[0].Index != sp.lo || len(batches[0]) < headerBytes ||
-		baseOffset(batches[0]) != sp.base {
+	hasFirstBatch := len(batches) > 0 && entries[0].Index == sp.lo && len(batches[0]) >= headerBytes
+	if !hasFirstBatch || baseOffset(batches[0]) != sp.base {
 		return fmt.Errorf("%w: log entry %d does not contain offset %d", ErrDamaged, sp.lo, sp.base)
 	}
 	return nil

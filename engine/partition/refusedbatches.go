@@ -75,11 +75,11 @@ func (r *refusals) add(in *BatchInfo, err error) (forgot bool) {
 	defer r.mu.Unlock()
 	e, ok := r.m[in.ProducerID]
 	switch {
-	case ok && (e.epoch > in.ProducerEpoch || e.epoch == in.ProducerEpoch && seqAfter(in.BaseSequence, e.seq)):
+	case ok && e.outranks(in):
 		return false
 	case r.m == nil:
 		r.m = map[ids.ProducerID]refusal{}
-	case !ok && (len(r.m) >= refusedMax || len(r.m) >= refusedMin && r.share.total.Load() >= r.totalMax):
+	case !ok && r.full():
 		for id := range r.m {
 			delete(r.m, id)
 			forgot, r.evicted = true, true
@@ -89,6 +89,22 @@ func (r *refusals) add(in *BatchInfo, err error) (forgot bool) {
 	r.m[in.ProducerID] = refusal{err: err, seq: in.BaseSequence, epoch: in.ProducerEpoch}
 	r.recount()
 	return forgot
+}
+
+// full reports whether tracking another producer requires an eviction. The caller holds r.mu.
+func (r *refusals) full() bool {
+	return len(r.m) >= refusedMax || len(r.m) >= refusedMin && r.share.total.Load() >= r.totalMax
+}
+
+// outranks reports whether the refusal stays tracked when another batch of its producer is refused. It stays if that
+// batch has an older epoch, or a later sequence number in the same epoch.
+func (e refusal) outranks(in *BatchInfo) bool {
+	return e.epoch > in.ProducerEpoch || e.epoch == in.ProducerEpoch && seqAfter(in.BaseSequence, e.seq)
+}
+
+// isResolvedBy reports whether a batch is the retry of the refused batch or comes after it.
+func (e refusal) isResolvedBy(in *BatchInfo) bool {
+	return e.epoch < in.ProducerEpoch || e.epoch == in.ProducerEpoch && !seqAfter(e.seq, in.BaseSequence)
 }
 
 // overflowed reports whether a refusal was evicted whose later batches may still arrive.
@@ -107,7 +123,9 @@ func (p *Partition) ExpireRefusals(now time.Time) {
 	if now.Sub(r.period) < refusedAge {
 		return
 	}
-	r.period, r.evicted, r.evictedBefore = now, false, r.evicted
+	r.period = now
+	r.evictedBefore = r.evicted
+	r.evicted = false
 	kept := map[ids.ProducerID]refusal{} // a map never shrinks
 	for id, e := range r.m {
 		if !e.old {
@@ -133,10 +151,14 @@ func (p *Partition) checkGap(in *BatchInfo, nowMS int64, err error) error {
 	if why := p.refused.checkPredecessor(in, nowMS); why != nil {
 		return why
 	}
-	if err == nil && in.BaseSequence != 0 && (p.next == 0 || p.refused.overflowed()) && !p.refused.isOldest(in) {
+	if err != nil || in.BaseSequence == 0 {
+		return err
+	}
+	mayHaveMissedRefusal := p.next == 0 || p.refused.overflowed()
+	if mayHaveMissedRefusal && !p.refused.isOldest(in) {
 		return errResendOldest
 	}
-	return err
+	return nil
 }
 
 // checkPredecessor returns an error if an earlier batch of the same producer was refused and has not been resent.
@@ -185,8 +207,7 @@ func (r *refusals) applied(in *BatchInfo) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if e, ok := r.m[in.ProducerID]; ok &&
-		(e.epoch < in.ProducerEpoch || e.epoch == in.ProducerEpoch && !seqAfter(e.seq, in.BaseSequence)) {
+	if e, ok := r.m[in.ProducerID]; ok && e.isResolvedBy(in) {
 		r.forget(in.ProducerID)
 	}
 }
@@ -220,8 +241,8 @@ func (r *refusals) recount() {
 // isRetriable reports whether a batch was refused for lack of capacity or of in-sync replicas. All clients take these
 // errors to mean that nothing was written and the batch can be resent.
 func isRetriable(err error) bool {
-	return errors.Is(err, replica.ErrOverloaded) || errors.Is(err, replica.ErrDiskFull) ||
-		errors.Is(err, ErrNotEnoughReplicas) || errors.Is(err, ErrUnverified)
+	lacksCapacity := errors.Is(err, replica.ErrOverloaded) || errors.Is(err, replica.ErrDiskFull)
+	return lacksCapacity || errors.Is(err, ErrNotEnoughReplicas) || errors.Is(err, ErrUnverified)
 }
 
 // seqAfter reports whether sequence a comes after b. Sequences wrap at 2^31.

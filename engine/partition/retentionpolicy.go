@@ -117,8 +117,8 @@ type fileGrouper struct {
 
 func (c *fileGrouper) add(next LogFile, firstMS int64) {
 	last := len(c.files) - 1
-	if last < 0 || c.files[last].Bytes >= hotFileBytesMin ||
-		c.maxSpanMS > 0 && c.startMS > 0 && next.MaxTimestampMS-c.startMS > c.maxSpanMS {
+	spanExceeded := c.maxSpanMS > 0 && c.startMS > 0 && next.MaxTimestampMS-c.startMS > c.maxSpanMS
+	if last < 0 || c.files[last].Bytes >= hotFileBytesMin || spanExceeded {
 		next.MaxTimestampMS = max(next.MaxTimestampMS, -1)
 		c.files, c.startMS = append(c.files, next), max(firstMS, 0)
 		return

@@ -75,8 +75,10 @@ func (p *Partition) byTime(ms int64, from ids.Offset) (found TimedOffset, next i
 // append time is exempt, because its first timestamp is not used. A sparse batch that has a largest timestamp is exempt
 // too, because compaction may have removed the record to which the first timestamp belongs.
 func (in *BatchInfo) lacksMaxTime() bool {
-	return in.MaxTimestampMS < in.BaseTimestampMS && in.Attributes&attrAppendTime == 0 &&
-		(in.MaxTimestampMS < 0 || !in.Sparse())
+	if in.MaxTimestampMS >= in.BaseTimestampMS || in.Attributes&attrAppendTime != 0 {
+		return false
+	}
+	return in.MaxTimestampMS < 0 || !in.Sparse()
 }
 
 // latestKnown returns the largest timestamp in a batch's header, or the first timestamp if the largest is missing.
@@ -226,7 +228,10 @@ func (p *Partition) planHot(from ids.Offset, hot func(*hotIndex, hotPos) (hotPos
 		return sp
 	}
 	if at, ok := hot(x, x.find(from)); ok && x.offset(at) < p.highWatermark() {
-		sp.empty, sp.base, sp.lo, sp.bytes = false, x.offset(at), x.index(at), x.size(at)
+		sp.empty = false
+		sp.base = x.offset(at)
+		sp.lo = x.index(at)
+		sp.bytes = x.size(at)
 		sp.hi = sp.lo + 1
 	}
 	return sp

@@ -120,11 +120,15 @@ func (p *Partition) checkMarker(a *Append, in *BatchInfo, data []byte) error {
 		return fmt.Errorf("%w: the control batch is not a valid marker", ErrInvalidBatch)
 	}
 	v, err := p.viewOf(in)
-	if err == nil && m.CoordinatorEpoch >= 0 && m.DecidedMS <= v.markerMS && !mutant.LateMarker.On() {
+	if err != nil {
+		return err
+	}
+	late := m.CoordinatorEpoch >= 0 && m.DecidedMS <= v.markerMS
+	if late && !mutant.LateMarker.On() {
 		a.Base, a.LogStart = -1, p.start
 		return replica.ErrAgain
 	}
-	return err
+	return nil
 }
 
 // checkTransactional is like checkIdempotent, for a partition in which producers may have transactions.

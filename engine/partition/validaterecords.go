@@ -71,7 +71,9 @@ func (w *walk) fastRecords(b []byte, n int32) {
 	for ; i < n && len(b)-at >= 16; i++ {
 		word := binary.LittleEndian.Uint64(b[at:])
 		if word&plainAlike == alike && len(b)-at >= stride && b[at+stride-1] == 0 {
-			at, latest, dense = at+stride, max(latest, unzigzag(word>>24&0x7f)), dense && word>>32&0x7f == 2*uint64(i)
+			at += stride
+			latest = max(latest, unzigzag(word>>24&0x7f))
+			dense = dense && word>>32&0x7f == 2*uint64(i)
 			continue
 		}
 		size, p := shortNumber(b, at)
@@ -101,7 +103,9 @@ func (w *walk) fastRecords(b []byte, n int32) {
 		if word&plainMask == plainShape && size == value+2*plainFields {
 			alike, stride = word&plainAlike, next-at
 		}
-		at, latest, dense = next, max(latest, unzigzag(time)), dense && offset == 2*uint64(i)
+		at = next
+		latest = max(latest, unzigzag(time))
+		dense = dense && offset == 2*uint64(i)
 	}
 	w.at = at
 	w.i = i
