@@ -150,7 +150,8 @@ func (r *RegisterBroker) apply(d *draft, atMS int64) outcome {
 		b.Listeners = old.Listeners
 	}
 	d.putBroker(b)
-	if joins || old != nil && old.Fenced && d.mayChooseVoters() {
+	wasFenced := old != nil && old.Fenced
+	if joins || wasFenced && d.mayChooseVoters() {
 		d.Cluster.Voters = d.chooseVoters(d.Cluster.Replicas)
 		d.emit(Change{Kind: MetaReplicasSet, Node: r.Node})
 	}

@@ -157,8 +157,9 @@ func (v View) clamp(val Value) Value {
 // CheckSizes rejects a batch size config above BatchBytesMax with ErrInvalidConfig. The error includes the limit.
 func (v View) CheckSizes(table []Key, set map[string]string) error {
 	for name, s := range set {
-		if k := find(table, name); k != nil && k.batch && (Value{Key: k, Value: s}).Int() > v.BatchBytesMax &&
-			v.BatchBytesMax > 0 {
+		k := find(table, name)
+		isBatchSize := k != nil && k.batch
+		if isBatchSize && (Value{Key: k, Value: s}).Int() > v.BatchBytesMax && v.BatchBytesMax > 0 {
 			return fmt.Errorf("%w: %s=%s: this node accepts batches of at most %d bytes", ErrInvalidConfig, name, s,
 				v.BatchBytesMax)
 		}

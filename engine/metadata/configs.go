@@ -49,7 +49,8 @@ func (k *Key) accepts(v string) bool {
 			bits = 64
 		}
 		n, err := strconv.ParseInt(v, 10, bits)
-		return err == nil && n >= k.min && (k.max == 0 || n <= k.max) && k.allows(v)
+		inRange := n >= k.min && (k.max == 0 || n <= k.max)
+		return err == nil && inRange && k.allows(v)
 	case TypeDouble:
 		f, err := strconv.ParseFloat(v, 64)
 		return err == nil && f >= float64(k.min) && f <= float64(k.max)
@@ -170,7 +171,9 @@ func checkLags(set, next map[string]string) error {
 	const minKey, maxKey = "min.compaction.lag.ms", "max.compaction.lag.ms"
 	least, minErr := strconv.ParseInt(strings.TrimSpace(next[minKey]), 10, 64)
 	most, maxErr := strconv.ParseInt(strings.TrimSpace(next[maxKey]), 10, 64)
-	if set[minKey]+set[maxKey] != "" && minErr == nil && maxErr == nil && least > most {
+	setsLag := set[minKey]+set[maxKey] != ""
+	parsed := minErr == nil && maxErr == nil
+	if setsLag && parsed && least > most {
 		return fmt.Errorf("%w: %s=%d is above %s=%d", ErrInvalidConfig, minKey, least, maxKey, most)
 	}
 	return nil

@@ -32,12 +32,16 @@ func (*NodesLost) kind() string { return "nodes_lost" }
 func (*NodesLost) level() int   { return LevelSites }
 
 func (r *NodesLost) check() error {
-	if len(r.Nodes) == 0 ||
-		r.Leads != nil && (r.Leads.Node <= 0 || r.Leads.ID == 0 || slices.Contains(r.Nodes, r.Leads.Node)) {
+	if len(r.Nodes) == 0 || r.Leads != nil && !r.mayLead(r.Leads) {
 		return fmt.Errorf("%w: the list of lost nodes %v is empty, or the surviving leader %v is invalid",
 			ErrInvalidRecord, r.Nodes, r.Leads)
 	}
 	return checkNodes(r.Nodes)
+}
+
+// mayLead reports whether a replica has valid ids and is on a surviving node.
+func (r *NodesLost) mayLead(leader *Replica) bool {
+	return leader.Node > 0 && leader.ID != 0 && !slices.Contains(r.Nodes, leader.Node)
 }
 
 func (r *NodesLost) has(n ids.NodeID) bool { return slices.Contains(r.Nodes, n) }
@@ -95,7 +99,9 @@ func (r *NodesLost) renewMetadata(d *draft, left []Replica) {
 		d.deleteNode(m.Node)
 	}
 	d.nextProducer += unseenProducers
-	d.Cluster.Since, d.Cluster.Initial, d.Cluster.Leaving = r.Leads.ID, []Replica{*r.Leads}, nil
+	d.Cluster.Since = r.Leads.ID
+	d.Cluster.Initial = []Replica{*r.Leads}
+	d.Cluster.Leaving = nil
 	d.Cluster.Voters = d.chooseVoters(left)
 	d.setMetadata(left, r.Leads.Node)
 }
@@ -165,7 +171,10 @@ func (r *NodesLost) Decides(m *Image, p *Partition) bool {
 			all = append(all, m.Node)
 		}
 	}
-	return majority(all) && (p.Base == nil || majority(p.Base) && majority(p.Target))
+	if !majority(all) {
+		return false
+	}
+	return p.Base == nil || majority(p.Base) && majority(p.Target)
 }
 
 // renew recreates a partition from its surviving replicas. It prefers in-sync replicas, then replicas that predate a

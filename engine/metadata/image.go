@@ -307,8 +307,8 @@ func decodeImage(b []byte) (*Image, []appliedRequest, error) {
 	m.nextGroup = s.NextGroup
 	m.nextReplica = s.NextReplica
 	m.nextProducer = s.NextProducer
-	if s.V != m.Level() || m.nextGroup <= ids.MetadataGroup || m.nextReplica == 0 || m.nextProducer < 0 ||
-		len(s.Remembered) > RememberedMax {
+	validCounters := m.nextGroup > ids.MetadataGroup && m.nextReplica != 0 && m.nextProducer >= 0
+	if s.V != m.Level() || !validCounters || len(s.Remembered) > RememberedMax {
 		return nil, nil, fmt.Errorf("%w: the snapshot's version or counters are out of range", ErrCorrupt)
 	}
 	m.brokers = make(map[ids.NodeID]*Broker, len(s.Brokers))
@@ -328,7 +328,8 @@ func decodeImage(b []byte) (*Image, []appliedRequest, error) {
 		d.setGroupConfigs(g.Group, g.Set)
 	}
 	for _, t := range s.Topics {
-		if t == nil || len(t.Partitions) == 0 || m.topics.get(t.ID) != nil || m.names.get(collisionKey(t.Name)) != nil {
+		empty := t == nil || len(t.Partitions) == 0
+		if empty || m.topics.get(t.ID) != nil || m.names.get(collisionKey(t.Name)) != nil {
 			return nil, nil, fmt.Errorf("%w: the snapshot has an empty or duplicate topic", ErrCorrupt)
 		}
 		d.putTopic(t)

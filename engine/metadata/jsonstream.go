@@ -25,7 +25,7 @@ func appendJSON(b []byte, v reflect.Value) (_ []byte, err error) {
 		separator := ""
 		for field, value := range v.Elem().Fields() {
 			name, omitEmpty := strings.CutSuffix(field.Tag.Get("json"), ",omitempty")
-			if omitEmpty && (value.IsZero() || value.Kind() == reflect.Slice && value.Len() == 0) {
+			if omitEmpty && isEmptyField(value) {
 				continue
 			}
 			if b, err = appendJSON(fmt.Appendf(b, "%s%q:", separator, name), value); err != nil {
@@ -46,6 +46,11 @@ func appendJSON(b []byte, v reflect.Value) (_ []byte, err error) {
 	}
 	whole, err := json.Marshal(v.Interface())
 	return append(b, whole...), err
+}
+
+// isEmptyField reports whether the option omitempty leaves out a field with this value.
+func isEmptyField(v reflect.Value) bool {
+	return v.IsZero() || v.Kind() == reflect.Slice && v.Len() == 0
 }
 
 // readJSON decodes the next value into v, which must be addressable. It rejects unknown fields.

@@ -119,7 +119,10 @@ func (d *draft) retarget(p Partition, nodes []ids.NodeID) Partition {
 			removing = append(removing, r.Node)
 		}
 	}
-	p.Replicas, p.Adding, p.Removing, p.Target = all, adding, removing, slices.Clone(nodes)
+	p.Replicas = all
+	p.Adding = adding
+	p.Removing = removing
+	p.Target = slices.Clone(nodes)
 	p.Move = d.Index
 	if len(adding) > 0 || len(removing) > 0 {
 		p.Base = base
@@ -181,9 +184,12 @@ func (r *ReassignedMany) apply(d *draft, _ int64) outcome {
 	var topics topicCopies
 	for _, c := range r.Partitions {
 		t := cmp.Or(topics.byID[c.Topic], d.topics.get(c.Topic))
-		if t == nil || int(c.Partition) >= len(t.Partitions) ||
-			!slices.Equal(t.Partitions[c.Partition].Target, c.Nodes) || t.Partitions[c.Partition].Move != c.Move {
-			continue // the topic was deleted, or the partition has been reassigned again
+		if t == nil || int(c.Partition) >= len(t.Partitions) {
+			continue // the topic was deleted
+		}
+		current := &t.Partitions[c.Partition]
+		if !slices.Equal(current.Target, c.Nodes) || current.Move != c.Move {
+			continue // the partition has been reassigned again
 		}
 		p := topics.partition(d, c.Topic, c.Partition)
 		*p = p.finishMove()

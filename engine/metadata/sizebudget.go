@@ -72,7 +72,9 @@ func (s *State) admit(p *Pending, r Record) error {
 		return fmt.Errorf("%w: the change needs %d bytes, but the metadata takes %d of its budget of %d bytes; "+
 			"delete unused topics, configs, ACLs, users or quotas", ErrTooMany, growth, used, b.max)
 	}
-	b.inFlight[p.id], b.reserved, p.admitted = growth, b.reserved+growth, true
+	b.inFlight[p.id] = growth
+	b.reserved += growth
+	p.admitted = true
 	return nil
 }
 

@@ -27,9 +27,10 @@ func CheckTopicName(name string) error {
 			topicNameMax)
 	}
 	for i := 0; i < len(name); i++ {
-		c := name[i]
-		ok := c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9' || c == '.' || c == '_' || c == '-'
-		if !ok {
+		switch c := name[i]; {
+		case c >= 'a' && c <= 'z', c >= 'A' && c <= 'Z', c >= '0' && c <= '9':
+		case c == '.', c == '_', c == '-':
+		default:
 			return fmt.Errorf("%w: %q: only letters, digits, '.', '_' and '-' are allowed", ErrInvalidTopic, name)
 		}
 	}
@@ -223,13 +224,17 @@ func (r *SetISR) check() error {
 	}
 	for i := range r.Partitions {
 		p := &r.Partitions[i]
-		if p.Partition < 0 || p.Term == 0 || !slices.Contains(p.ISR, r.Node) || !slices.IsSorted(p.ISR) ||
-			len(slices.Compact(slices.Clone(p.ISR))) != len(p.ISR) {
+		if p.Partition < 0 || p.Term == 0 || !validISR(p.ISR, r.Node) {
 			return fmt.Errorf("%w: invalid ISR update: ISR %v, partition %d, term %d", ErrInvalidRecord, p.ISR,
 				p.Partition, p.Term)
 		}
 	}
 	return nil
+}
+
+// validISR reports whether an ISR contains its leader, is sorted, and has no duplicates.
+func validISR(isr []ids.NodeID, leader ids.NodeID) bool {
+	return slices.Contains(isr, leader) && slices.IsSorted(isr) && len(slices.Compact(slices.Clone(isr))) == len(isr)
 }
 
 func (r *Reassign) check() error {

@@ -40,7 +40,10 @@ func (m *Image) Votes(n ids.NodeID) bool {
 // the voters better, because the node's site may have lost its voters while the node was down. The voters are not
 // changed while any voter is down, as is the case after a restart of the whole cluster.
 func (m *Image) mayChooseVoters() bool {
-	return m.Level() >= LevelSites && m.Cluster.Voters != nil && len(m.Cluster.Leaving) == 0 && !m.voterDown()
+	if m.Level() < LevelSites || m.Cluster.Voters == nil {
+		return false
+	}
+	return len(m.Cluster.Leaving) == 0 && !m.voterDown()
 }
 
 func (m *Image) voterDown() bool {
