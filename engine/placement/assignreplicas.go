@@ -85,7 +85,8 @@ func pick(nodes []Node, taken []int, less func(a, b *Node) bool) int {
 				fresh = min(fresh, 1)
 			}
 		}
-		if best < 0 || fresh > bestNew || fresh == bestNew && less(&nodes[i], &nodes[best]) {
+		spreadsBetter := best < 0 || fresh > bestNew
+		if spreadsBetter || fresh == bestNew && less(&nodes[i], &nodes[best]) {
 			best, bestNew = i, fresh
 		}
 	}

@@ -280,11 +280,15 @@ func (b *balancer) spreadRacks() {
 func (b *balancer) spreadOne(p int) bool {
 	best, target := -1, -1
 	for _, from := range slices.Backward(b.planned[p]) { // try the preferred leader last
-		if from < 0 || b.nodes[from].Fenced || best >= 0 && b.nodes[from].Replicas <= b.nodes[best].Replicas {
+		if from < 0 || b.nodes[from].Fenced {
+			continue
+		}
+		if best >= 0 && b.nodes[from].Replicas <= b.nodes[best].Replicas {
 			continue
 		}
 		shares := func(n int) bool {
-			return n >= 0 && n != from && (b.sites[n] == b.sites[from] || b.racks[n] == b.racks[from])
+			otherNode := n >= 0 && n != from
+			return otherNode && (b.sites[n] == b.sites[from] || b.racks[n] == b.racks[from])
 		}
 		if !slices.ContainsFunc(b.planned[p], shares) {
 			continue
@@ -400,7 +404,9 @@ func (b *balancer) candidate(from, to, limit int) int {
 func (b *balancer) fitsBetter(p, q int, want int64) bool {
 	nearer := absDiff(b.parts[q].Bytes, want) - absDiff(b.parts[p].Bytes, want)
 	x, y := b.original[p][0], b.original[q][0]
-	if absDiff(nearer, 0) < want/10 && x >= 0 && y >= 0 && b.sendBytes[x] != b.sendBytes[y] {
+	equallyClose := absDiff(nearer, 0) < want/10
+	leadersKnown := x >= 0 && y >= 0
+	if equallyClose && leadersKnown && b.sendBytes[x] != b.sendBytes[y] {
 		return b.sendBytes[x] < b.sendBytes[y]
 	}
 	return nearer > 0
@@ -447,7 +453,8 @@ func (b *balancer) swap(heavy, light int, gap int64) bool {
 	order := func(p, q int) int { return cmp.Compare(b.parts[p].Bytes, b.parts[q].Bytes) }
 	slices.SortStableFunc(large, order)
 	slices.SortStableFunc(small, order)
-	p, q, best := -1, -1, gap/2 // accept only swaps that narrow the gap between the nodes
+	p, q := -1, -1
+	best := gap / 2 // accept only swaps that narrow the gap between the nodes
 	for i, j := 0, 0; i < len(large) && j < len(small); {
 		d := b.parts[large[i]].Bytes - b.parts[small[j]].Bytes
 		if o := absDiff(d, gap/2); o < best {

@@ -63,7 +63,9 @@ func negativeCycle(edges [][]edge) (cycle []int) {
 		for from := range edges {
 			for to, p := range edges[from] {
 				if p.possible && copies[from]+p.copies < copies[to] {
-					copies[to], before[to], last = copies[from]+p.copies, from, to
+					copies[to] = copies[from] + p.copies
+					before[to] = from
+					last = to
 				}
 			}
 		}
