@@ -45,8 +45,11 @@ func (s *Source) selects(topic string) bool {
 		ok, _ := path.Match(pattern, topic) // chooseTopics reports a malformed pattern
 		return ok
 	}
-	return (!system(topic) || slices.ContainsFunc(s.Topics, system)) &&
-		(len(s.Topics) == 0 || slices.ContainsFunc(s.Topics, matches)) && !slices.ContainsFunc(s.Exclude, matches)
+	if system(topic) && !slices.ContainsFunc(s.Topics, system) {
+		return false
+	}
+	included := len(s.Topics) == 0 || slices.ContainsFunc(s.Topics, matches)
+	return included && !slices.ContainsFunc(s.Exclude, matches)
 }
 
 // Backup stores the records that the backup location does not have yet, and then writes the backup's manifest:
@@ -381,6 +384,10 @@ func (b *backupJob) unlessDeleted(ctx context.Context, topic string, read func()
 // isDeleted reports whether the topic was deleted, or replaced by a new topic of the same name.
 func (b *backupJob) isDeleted(ctx context.Context, topic string) bool {
 	now, err := b.adm.Metadata(ctx, topic)
+	if err != nil {
+		return false
+	}
 	t := now.Topics[topic]
-	return err == nil && (errors.Is(t.Err, kerr.UnknownTopicOrPartition) || t.Err == nil && t.ID != b.all[topic].ID)
+	replaced := t.Err == nil && t.ID != b.all[topic].ID
+	return errors.Is(t.Err, kerr.UnknownTopicOrPartition) || replaced
 }

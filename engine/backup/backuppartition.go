@@ -118,9 +118,15 @@ func (c *partitionCopy) findChain(ctx context.Context) (chain []Object, err erro
 	start, at := c.partition().Start, map[spot]Object{}
 	for _, o := range c.job.existing[objectsDir(c.topic, c.index)] {
 		_, follows := at[spot{o.Base, o.After}]
-		if (follows || o.Base <= start) && o.End > start && o.End <= c.end && o.Kind != kindCompacted &&
-			o.Kind != kindUnstable && c.job.objects.damageOf(objectRef{c.partRef, o}.name()) == nil {
-			linked, at[spot{o.End, o.Last}] = append(linked, o), o
+		leadsToStart := follows || o.Base <= start
+		endsInLog := o.End > start && o.End <= c.end
+		reusable := o.Kind != kindCompacted && o.Kind != kindUnstable
+		if !leadsToStart || !endsInLog || !reusable {
+			continue
+		}
+		if c.job.objects.damageOf(objectRef{c.partRef, o}.name()) == nil {
+			linked = append(linked, o)
+			at[spot{o.End, o.Last}] = o
 		}
 	}
 	for _, o := range slices.Backward(linked) {

@@ -121,7 +121,10 @@ func (c *cluster) requestLeader(ctx context.Context, topic string, part int32, r
 func (c *cluster) retry(ctx context.Context, work func() error) error {
 	for begun := time.Now(); ; {
 		err := work()
-		if err == nil || !isRetriable(err) || time.Since(begun) > c.retryTimeout || !sleep.For(ctx, retryInterval) {
+		if err == nil || !isRetriable(err) {
+			return err
+		}
+		if time.Since(begun) > c.retryTimeout || !sleep.For(ctx, retryInterval) {
 			return err
 		}
 	}
@@ -154,9 +157,12 @@ func (c *cluster) leaderOffset(ctx context.Context, topic string, part int32, wh
 		req := kmsg.NewPtrListOffsetsRequest()
 		rt := kmsg.NewListOffsetsRequestTopic()
 		rp := kmsg.NewListOffsetsRequestTopicPartition()
-		rp.Partition, rp.Timestamp = part, which
-		rt.Topic, rt.Partitions = topic, append(rt.Partitions, rp)
-		req.ReplicaID, req.Topics = -1, append(req.Topics, rt)
+		rp.Partition = part
+		rp.Timestamp = which
+		rt.Topic = topic
+		rt.Partitions = append(rt.Partitions, rp)
+		req.ReplicaID = -1
+		req.Topics = append(req.Topics, rt)
 		return req
 	}, func(r kmsg.Response) error {
 		resp := r.(*kmsg.ListOffsetsResponse)

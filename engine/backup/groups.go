@@ -157,7 +157,8 @@ func (r *restoreJob) checkGroups(ctx context.Context) error {
 	var active []string
 	for _, g := range r.m.Groups {
 		l, exists := all[g.Name]
-		if exists && l.State != "Empty" && (len(r.created) == 0 || !r.hasOffsets(ctx, g.Name, toCommit(g.Offsets))) {
+		hasMembers := exists && l.State != "Empty"
+		if hasMembers && (len(r.created) == 0 || !r.hasOffsets(ctx, g.Name, toCommit(g.Offsets))) {
 			active = append(active, g.Name)
 		}
 	}
@@ -193,7 +194,8 @@ func (r *restoreJob) hasOffsets(ctx context.Context, group string, want kadm.Off
 	same := err == nil
 	want.Each(func(w kadm.Offset) {
 		h, ok := have.Lookup(w.Topic, w.Partition)
-		same = same && ok && h.Err == nil && h.At == w.At
+		matches := ok && h.Err == nil && h.At == w.At
+		same = same && matches
 	})
 	return same
 }

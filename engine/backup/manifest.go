@@ -116,12 +116,22 @@ func (o *Object) UnmarshalText(b []byte) error {
 		&o.SHA256)
 	o.SHA256, o.Kind, _ = strings.Cut(o.SHA256, ".")
 	o.Kind, o.Placeholders = strings.CutSuffix(o.Kind, placeholdersSuffix)
-	if err != nil || o.String() != string(b) || o.Base < 0 || o.End <= o.Base || o.Bytes <= 0 ||
-		o.Bytes > objectBytesMax || len(o.SHA256) != 2*sha256.Size ||
-		o.Kind != "" && o.Kind != kindCommitted && o.Kind != kindCompacted && o.Kind != kindUnstable {
+	if err != nil || o.String() != string(b) || !o.valid() {
 		return fmt.Errorf("invalid object name %q", b)
 	}
 	return nil
+}
+
+// valid reports whether the fields that were parsed from an object's name are in range.
+func (o *Object) valid() bool {
+	switch o.Kind {
+	case "", kindCommitted, kindCompacted, kindUnstable:
+	default:
+		return false
+	}
+	validOffsets := o.Base >= 0 && o.End > o.Base
+	validSize := o.Bytes > 0 && o.Bytes <= objectBytesMax
+	return validOffsets && validSize && len(o.SHA256) == 2*sha256.Size
 }
 
 // Group is a consumer group and its committed offsets.
@@ -190,8 +200,9 @@ func (m *Manifest) check() error {
 }
 
 func (t *Topic) check() error {
-	if t.Name == "" || t.Name == "." || t.Name == ".." || strings.ContainsAny(t.Name+t.ID, "/\\") ||
-		len(t.Partitions) == 0 {
+	reserved := t.Name == "." || t.Name == ".."
+	unsafePath := t.Name == "" || reserved || strings.ContainsAny(t.Name+t.ID, "/\\")
+	if unsafePath || len(t.Partitions) == 0 {
 		return fmt.Errorf("topic %q has an invalid name or id, or no partitions", t.Name)
 	}
 	for i := range t.Partitions {
@@ -199,7 +210,9 @@ func (t *Topic) check() error {
 		at := p.Start
 		for j := range p.Objects {
 			o := &p.Objects[j]
-			if o.Base > at || o.End <= at || j > 0 && (o.Base < at || o.After != p.Objects[j-1].Last) {
+			holdsOffset := o.Base <= at && o.End > at
+			followsPrevious := j == 0 || o.Base >= at && o.After == p.Objects[j-1].Last
+			if !holdsOffset || !followsPrevious {
 				return fmt.Errorf("topic %s, partition %d: object %d is not contiguous with the log before offset %d",
 					t.Name, i, j, at)
 			}

@@ -164,7 +164,9 @@ func (f *manifestFiles) read(ctx context.Context, from Place, list map[string]in
 func inspectManifest(ctx context.Context, from Place, list map[string]int64, backup string) (manifestFiles, error) {
 	var f manifestFiles
 	err := f.read(ctx, from, list, backup, manifestName(backup))
-	if _, ok := list[copyName(backup)]; err == nil && (ok || f.m != nil && f.m.Copied) {
+	_, copyListed := list[copyName(backup)]
+	copyExpected := f.m != nil && f.m.Copied
+	if err == nil && (copyListed || copyExpected) {
 		err = f.read(ctx, from, list, backup, copyName(backup))
 	}
 	for _, d := range f.damage {

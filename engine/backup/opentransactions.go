@@ -41,7 +41,8 @@ func (c *partitionCopy) addUnstable(ctx context.Context) error {
 		if _, ok := partition.ParseMarker(s.raw); ok && len(next) > 0 {
 			commits[s.ProducerID] = next[1:]
 		}
-		s.visible = s.visible && (!s.Transactional() || len(next) > 0 && next[0])
+		committed := len(next) > 0 && next[0]
+		s.visible = s.visible && (!s.Transactional() || committed)
 		c.object.Kind = kindUnstable
 		c.take(s)
 		if len(c.data) >= c.job.size || s.end >= end {

@@ -41,7 +41,10 @@ func OpenRecords(ctx context.Context, from Place) (*Records, error) {
 // the replicas have stored.
 func (r *Records) partition(topic ids.TopicID, p ids.Partition) (ref partRef, ok bool) {
 	t := r.topics[topic.String()]
-	if t == nil || int(p) >= len(t.Partitions) || len(t.Partitions[p].Objects) == 0 || t.Partitions[p].hasGaps() {
+	if t == nil || int(p) >= len(t.Partitions) {
+		return ref, false
+	}
+	if stored := &t.Partitions[p]; len(stored.Objects) == 0 || stored.hasGaps() {
 		return ref, false
 	}
 	return partRef{t, int(p)}, true

@@ -59,7 +59,8 @@ func Restore(ctx context.Context, from Place, to Target) (*Restored, error) {
 		return nil, usage("config %s is reserved: it keeps clients out until the topics are fully restored",
 			metadata.RestoreKey)
 	}
-	if to.AccessOnly && (len(to.Topics) > 0 || len(to.Configs) > 0 || to.Replicas != 0) {
+	hasTopicOptions := len(to.Topics) > 0 || len(to.Configs) > 0 || to.Replicas != 0
+	if to.AccessOnly && hasTopicOptions {
 		return nil, usage("--access-only excludes --topic, --config and --replication-factor")
 	}
 	r := &restoreJob{from: from, to: to}

@@ -47,8 +47,7 @@ func openS3(where, endpoint string) (Place, error) {
 	}
 	endpoint = cmp.Or(endpoint, os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"), defaultEndpoint)
 	at, err := url.Parse(endpoint)
-	if err != nil || at.Host == "" || at.User != nil || at.Scheme != "http" && at.Scheme != "https" ||
-		strings.Trim(at.Path, "/") != "" {
+	if err != nil || !validEndpoint(at) {
 		// The endpoint might contain a password, so the error does not quote the endpoint.
 		return nil, usage("invalid endpoint: want a URL like https://s3.example.com:9000")
 	}
@@ -65,6 +64,13 @@ func openS3(where, endpoint string) (Place, error) {
 		return nil, usage("%w", err)
 	}
 	return &bucket{cl: cl, name: name, prefix: strings.Trim(prefix, "/"), timeout: time.Minute}, nil
+}
+
+// validEndpoint reports whether a URL is an HTTP or HTTPS URL with a host, and without a user or a path.
+func validEndpoint(at *url.URL) bool {
+	isHTTP := at.Scheme == "http" || at.Scheme == "https"
+	onlyHost := at.Host != "" && at.User == nil && strings.Trim(at.Path, "/") == ""
+	return isHTTP && onlyHost
 }
 
 func (b *bucket) key(name string) string { return path.Join(b.prefix, name) }
