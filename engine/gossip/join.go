@@ -35,7 +35,8 @@ func (g *Gossip) join() {
 func (g *Gossip) dialSeeds(all bool) {
 	for _, s := range g.cfg.Seeds() {
 		m, _ := g.Lookup(s.Node)
-		if s.Node == g.cfg.Self.Node || m.State == Alive && !all || checkAddr(s.Peer) != nil {
+		needsDial := all || m.State != Alive
+		if s.Node == g.cfg.Self.Node || !needsDial || checkAddr(s.Peer) != nil {
 			continue
 		}
 		select {

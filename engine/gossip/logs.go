@@ -65,8 +65,8 @@ func (l *logs) close() { l.closed.Store(true) }
 // each kind of line is logged at most once a minute.
 func (l *logs) Write(line []byte) (int, error) {
 	level, text := parse(strings.TrimSpace(string(line)))
-	if !l.closed.Load() && l.log.Enabled(context.Background(), level) &&
-		(level == slog.LevelDebug || l.allow(logged{what: logKey(text)})) {
+	enabled := !l.closed.Load() && l.log.Enabled(context.Background(), level)
+	if enabled && (level == slog.LevelDebug || l.allow(logged{what: logKey(text)})) {
 		l.log.Log(context.Background(), level, "memberlist: "+text)
 	}
 	return len(line), nil

@@ -72,7 +72,8 @@ func parseName(name string) (node ids.NodeID, addr string, inc uint64, err error
 // parts of a member name, or '/', at which memberlist splits a name from an address.
 func checkAddr(addr string) error {
 	host, port, err := net.SplitHostPort(addr)
-	if err != nil || host == "" || port == "" || strings.ContainsAny(addr, "/#@") || !printable(addr) {
+	isHostPort := err == nil && host != "" && port != ""
+	if !isHostPort || strings.ContainsAny(addr, "/#@") || !printable(addr) {
 		return fmt.Errorf("%w: invalid address %.80q", ErrMalformed, addr)
 	}
 	return nil
@@ -114,7 +115,9 @@ func decode(name string, meta []byte) (Info, error) {
 	if i.Node, i.Peer, i.Incarnation, err = parseName(name); err != nil {
 		return Info{}, err
 	}
-	if i.Incarnation == 0 || i.name() != name || len(meta) == 0 || meta[0] == 0 {
+	validName := i.Incarnation != 0 && i.name() == name
+	hasVersion := len(meta) > 0 && meta[0] != 0
+	if !validName || !hasVersion {
 		return Info{},
 			fmt.Errorf("%w: member %.80q has an invalid name or invalid metadata %.80x", ErrMalformed, name, meta)
 	}

@@ -161,7 +161,14 @@ const (
 
 // carriesUpdates reports whether a packet contains more than a probe or the answer to a probe.
 func carriesUpdates(b []byte) bool {
-	return len(b) > 0 && b[0] != pingMsg && b[0] != indirectPingMsg && b[0] != ackMsg && b[0] != nackMsg
+	if len(b) == 0 {
+		return false
+	}
+	switch b[0] {
+	case pingMsg, indirectPingMsg, ackMsg, nackMsg:
+		return false
+	}
+	return true
 }
 
 // kindOf returns the type of the first message in a packet, or 255 if there is none.
