@@ -18,7 +18,8 @@ func (s *Shard) End(ctx context.Context, id string, p Producer, commit, bump boo
 		return next, NotAvailable
 	}
 	code = s.changeAtSites(ctx, id, true, func(e *entry) Code {
-		retry := bump && e != nil && e.Marker != nil && e.wasPrevious(p)
+		decided := e != nil && e.Marker != nil
+		retry := bump && decided && e.wasPrevious(p)
 		code := e.state().check(p)
 		switch {
 		case code != OK && !retry:

@@ -55,7 +55,9 @@ func (s *Shard) load() error {
 	entries := make(map[string]*entry, len(values))
 	for id, value := range values {
 		e := new(entry)
-		if json.Unmarshal(value, &e.State) != nil || e.Phase == "" || e.ending() && e.Marker == nil {
+		err := json.Unmarshal(value, &e.State)
+		incomplete := e.Phase == "" || e.ending() && e.Marker == nil
+		if err != nil || incomplete {
 			return fmt.Errorf("the record with the key %.100q is not the state of a transaction; if the topic holds "+
 				"your own data, copy the topic and delete it", id)
 		}

@@ -51,7 +51,8 @@ func (s *Shard) startEnding(id string, e *entry) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		next := e.State
-		next.Phase, next.Topics = CompleteAbort, nil
+		next.Topics = nil
+		next.Phase = CompleteAbort
 		if marker.Commit {
 			next.Phase = CompleteCommit
 		}
