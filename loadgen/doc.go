@@ -64,6 +64,15 @@
 // At acks 0 brokers do not respond, so "acked" means written to the socket, and response and service times are not
 // measured.
 //
+// # Steadiness
+//
+// The throughput, the p50 and the p99 of each second after the warm-up are divided into phases, which the JSON lists as
+// phases.throughput, phases.response_p50 and phases.response_p99. A phase is level or drifts, and has a time range and
+// the values at its start and its end. phases.last_stable is null if there is no stable phase, and its field final says
+// that the phase lasted until the end of the window. The limit on a temporary dip lies between 6 s and 30 s. That limit
+// and the limit on a stall grow in proportion for windows above 10 minutes. /internal/timeseries/segmenter.go has the
+// algorithm.
+//
 // # Transactions and compaction
 //
 // A record of a transaction counts as acked, and its latency ends, when its produce request is answered. Throughput
@@ -71,8 +80,30 @@
 // aborted or have an unknown outcome. The verifier requires that an aborted range is invisible, and that the ranges of
 // a transaction with an unknown outcome are all visible or all invisible.
 //
+// A producer waits until all its records are acknowledged before it ends a transaction. If ending takes more than half
+// of the interval, transactions end less often than requested. The response time includes the wait for the end of the
+// previous transaction. A transaction with a failed record is aborted. After an error, the producer starts a new client
+// with the same transactional id, which is unique to the run. With read_committed, Read waits for the transactions that
+// are open when it starts.
+//
 // On a compacted topic, any record may be missing. The producers therefore note the last acknowledged record of every
 // key in a table of 8 bytes per key, and the verifier compares that record with the last record that it reads.
+// A record with an unknown outcome may or may not replace the last value. If the records have keys and the topic's
+// configs cannot be read, the topic might be compacted, so a gap in the offsets counts as unchecked.
+//
+// # Clients
+//
+// Each producer writes to one topic, or to several if there are fewer producers than topics. The members of a group use
+// the range assignor, and commit every 5 s and before a rebalance. The load starts once all members have joined. Each
+// group's copy of a record counts once in e2e. Without consumers, a live verification has one consumer, which uses
+// large fetches to save CPU time. With consumers, these verify instead.
+//
+// The table of brokers shows the service time, because one slow broker delays the sending of all records once the
+// buffers are full. Stalls that overlap are listed as the longest of them. In a run with faults, the leaders and
+// replicas come from five metadata requests per second, which go to the brokers in turn, and the producers retry less
+// often than every 10 ms if there are more than 20 of them.
+//
+// BenchmarkAgainstPlainClient compares the generator with plain franz-go clients, against a broker that stores nothing.
 //
 // # Invariants
 //

@@ -20,6 +20,10 @@
 // A few wrong timestamps are replaced by those of their neighbours. A wrong time of the first or last record passes for
 // idleness if it is in order and in the past. An idle start counts in the rate if a partition has earlier records.
 //
+// The period ends with the newest record, even if its timestamp is old. If such a topic grows, its growth gives the
+// rate. On a compacted topic, the sizes and keys are those of the remaining records. If all topics are empty, no file
+// is written. A request is retried for up to 20 s.
+//
 // Every connection reads through one meter, which enforces the limit on the bytes received (meter.go). The sampler
 // starts a few goroutines at a time, one for each probe, and waits for them before it starts more.
 package learn

@@ -5,6 +5,11 @@
 // configured, which must use HTTPS or be on this machine. It never queries a cloud metadata service for instance or
 // container credentials.
 //
+// A client.properties file may be in UTF-8, UTF-16 or ISO 8859-1. Backslashes follow Java's rules, but are literal in
+// librdkafka's user name, password and client secret. Settings that security.protocol does not enable are ignored, and
+// so are their unresolved placeholders. A placeholder with another name than env, file or dir works if
+// config.providers.NAME.class is one of these three providers, whose parameters are ignored.
+//
 // # Invariants
 //
 //   - The types TLS and SASL contain only the locations of secrets, so their values can be printed, compared and passed
