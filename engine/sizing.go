@@ -19,7 +19,7 @@ import (
 )
 
 // This file derives a node's budgets from its memory limit, its limit on open files and the size of its disk. Each
-// budget has a fixed maximum, which applies on a large machine. docs/node.md lists the results.
+// budget has a fixed maximum, which applies on a large machine. doc.go lists the results.
 
 // heapPercent is the share of a cgroup's memory limit that the Go runtime may use. The cgroup is also charged for the
 // program's code, for socket buffers and for dirty pages.

@@ -1,7 +1,7 @@
 // Package descriptors divides the process's limit on open files (RLIMIT_NOFILE) among the parts of a node.
 //
 // The division happens once, when the node starts. The storage gets its shares first, because a node that cannot open
-// a file cannot serve any client. Client connections get the rest. docs/node.md lists the shares.
+// a file cannot serve any client. Client connections get the rest.
 package descriptors
 
 import (

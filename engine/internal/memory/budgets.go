@@ -5,7 +5,7 @@
 // on the number of peers: the queues to all peers share one QueuePool, however many nodes join later. Most nodes
 // have little state, so the cache of the newest entries, the WAL's indexes and sorting borrow from the state's shares.
 //
-// An empty buffer accepts one item of any size, so the budgets do not limit the size of a record. docs/node.md lists
+// An empty buffer accepts one item of any size, so the budgets do not limit the size of a record. engine/doc.go lists
 // the budgets, and the memory that has no budget.
 package memory
 

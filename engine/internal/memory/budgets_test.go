@@ -29,7 +29,7 @@ func stallPeers(b *Budgets, peers int) (bytes int64) {
 	return bytes
 }
 
-// worstCase adds up the rows of the table in docs/node.md, without the queues to the peers.
+// worstCase adds up the rows of the table in engine/doc.go, without the queues to the peers.
 func worstCase(n Node, b *Budgets) int64 {
 	return b.Metadata + b.Producers/32*45 + b.Offsets/4*5 + b.Members/2*3 + b.TransactionalIDs + b.Transactions/4*5 +
 		b.Tail + b.Tail/4 + b.Requests + b.Fetches + b.Fetches/8 + int64(b.Workers)*(b.Mailbox+b.ReadAhead) +
