@@ -19,9 +19,12 @@ func items(text string) ([]string, error) {
 		return nil, fmt.Errorf("the list has %d items, more than the limit of %d", len(list), itemsMax)
 	}
 	for i, item := range list {
-		if list[i] = strings.TrimSpace(item); list[i] == "" {
+		list[i] = strings.TrimSpace(item)
+		if list[i] == "" {
 			return nil, fmt.Errorf("item %d of the list is empty", i+1)
-		} else if i > 0 && len(list[i]) == 3 && list[i][0] == '0' && list[i][1] != '.' {
+		}
+		looksLikeThousands := len(list[i]) == 3 && list[i][0] == '0' && list[i][1] != '.'
+		if i > 0 && looksLikeThousands {
 			return nil, fmt.Errorf("%s,%s: a comma separates items, so write numbers without commas", list[i-1],
 				list[i])
 		}
