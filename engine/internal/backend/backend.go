@@ -79,7 +79,8 @@ func (b *Backend) LeftBehind(part kafka.Partition) (leader ids.NodeID, behind bo
 	source := b.Health.Of(leader)
 	starved := source.Reached && !source.ExchangesRecords()
 	outOfSync := len(p.ISR) > 0 && !slices.Contains(p.ISR, self.Node)
-	return leader, self.Outdated || self.DiskFull || starved || outOfSync
+	impaired := self.Outdated || self.DiskFull
+	return leader, impaired || starved || outOfSync
 }
 
 // splitAddr splits a broker address into host and port. The address was validated when the broker registered.
@@ -150,8 +151,9 @@ func (b *Backend) View(t *metadata.Topic, forClients bool) kafka.Topic {
 		v.Adding, v.Removing = p.Adding, p.Removing
 		v.ISR = p.ISR
 		v.Leader, v.Epoch = b.electedLeader(t, i)
-		if forClients && v.Leader == 0 && p.Term == 0 &&
-			len(v.Replicas)-len(v.Offline) >= ids.Majority(len(v.Replicas)) {
+		firstElection := v.Leader == 0 && p.Term == 0
+		majorityOnline := len(v.Replicas)-len(v.Offline) >= ids.Majority(len(v.Replicas))
+		if forClients && firstElection && majorityOnline {
 			v.Leader = v.Replicas[0]
 		}
 		if slices.Contains(v.Offline, v.Leader) {

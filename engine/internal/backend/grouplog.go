@@ -30,7 +30,9 @@ func (l groupLog) Append(batch []byte, done func(ids.Offset, error)) error {
 // AppendVerified implements coordinator.TransactionalLog.
 func (l groupLog) AppendVerified(batch []byte, verifiedMS int64, done func(ids.Offset, error)) error {
 	a := &partition.Append{Batch: partition.Header(batch), AppendTimeMS: -1, OnlyTerm: l.term, VerifiedMS: verifiedMS}
-	a.Data, a.Wait, a.Reply = batch, replica.WaitCommit, appended(done)
+	a.Data = batch
+	a.Wait = replica.WaitCommit
+	a.Reply = appended(done)
 	if l.linger == nil {
 		return l.h.ProposeState(a)
 	}

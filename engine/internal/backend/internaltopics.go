@@ -37,9 +37,12 @@ func (b *Backend) checkDeletion(r metadata.Record) error {
 // to that topic, so it would fill the disk. The topic of the groups ignores its cleanup.policy.
 func (b *Backend) checkStaysCompacted(topic string, set map[string]string, deleted []string) error {
 	const key = "cleanup.policy"
-	policy, changed := set[key]
-	if topic == txn.Topic && b.storesState(topic) && (changed || slices.Contains(deleted, key)) &&
-		!strings.Contains(policy, "compact") {
+	if topic != txn.Topic || !b.storesState(topic) {
+		return nil
+	}
+	policy, isSet := set[key]
+	changed := isSet || slices.Contains(deleted, key)
+	if changed && !strings.Contains(policy, "compact") {
 		return fmt.Errorf("%w: %s needs %s=compact; keep that config", kafka.ErrInvalidConfig, topic, key)
 	}
 	return nil
@@ -65,11 +68,13 @@ func (b *Backend) internalTopic(name string) (*metadata.CreateTopic, error) {
 		return nil, fmt.Errorf("%w: only %d of %d nodes have started so far", kafka.ErrInvalidRF, len(view.Nodes),
 			nodes)
 	}
-	rec, countKey := &metadata.CreateTopic{Name: name, Configs: map[string]string{
+	rec := &metadata.CreateTopic{Name: name, Configs: map[string]string{
 		"retention.ms": "-1", "retention.bytes": "-1", "compression.type": "producer",
-	}}, "offsets.topic.num.partitions"
+	}}
+	countKey := "offsets.topic.num.partitions"
 	if name == txn.Topic {
-		rec.Configs["cleanup.policy"], countKey = "compact", "transaction.state.log.num.partitions"
+		rec.Configs["cleanup.policy"] = "compact"
+		countKey = "transaction.state.log.num.partitions"
 	}
 	var err error
 	count := min(b.Meta.Configs().Broker(countKey).Int(), metadata.PartitionsMax)

@@ -84,7 +84,8 @@ func (b *Backend) createBatch(ctx context.Context, topics []kafka.NewTopic, out 
 		var rec *metadata.CreateTopic
 		rec, out[i] = b.planTopic(ctx, t, view)
 		b.Meta.NoteLimit(out[i].Err)
-		records, names[name] = append(records, rec), true
+		records = append(records, rec)
+		names[name] = true
 		if rec != nil {
 			countPlanned(view, rec.Partitions)
 		}
@@ -156,7 +157,8 @@ func (b *Backend) newTopic(t kafka.NewTopic, nodes placement.View) (*metadata.Cr
 		if t.Configs[k] == nil {
 			return nil, fmt.Errorf("%w: %q has no value", kafka.ErrInvalidConfig, k)
 		}
-		rec.Configs[k], ops = *t.Configs[k], append(ops, kafka.ConfigOp{Name: k, Value: t.Configs[k]})
+		rec.Configs[k] = *t.Configs[k]
+		ops = append(ops, kafka.ConfigOp{Name: k, Value: t.Configs[k]})
 	}
 	if _, _, err := b.resolveOps(metadata.TopicKeys(), nil, ops); err != nil {
 		return nil, err
@@ -237,7 +239,8 @@ func (b *Backend) place(nodes placement.View, count, rf int32) ([][]ids.NodeID, 
 		if refusal == nil {
 			return parts, nil
 		}
-		nodes.Nodes[full].Fenced, firstRefusal = true, cmp.Or(firstRefusal, refusal)
+		nodes.Nodes[full].Fenced = true
+		firstRefusal = cmp.Or(firstRefusal, refusal)
 	}
 }
 

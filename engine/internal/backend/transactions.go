@@ -40,8 +40,12 @@ var _ kafka.Transactions = (*Transactions)(nil)
 // StartTransactions starts the goroutine that opens and closes shards. The caller must notify the wake signal whenever
 // the node becomes the leader of a partition.
 func StartTransactions(groups *Groups, client *admin.Client, wake lifecycle.Signal, log *slog.Logger) *Transactions {
-	t, b := &Transactions{groups: groups, client: client}, groups.backend
-	t.backend, t.topic, t.wake, t.stopped = b, txn.Topic, wake, (*txn.Shard).Stopped
+	b := groups.backend
+	t := &Transactions{groups: groups, client: client}
+	t.backend = b
+	t.topic = txn.Topic
+	t.wake = wake
+	t.stopped = (*txn.Shard).Stopped
 	t.shards = map[ids.Partition]termShard[*txn.Shard]{}
 	t.open = func(h *hosting.Replica, term ids.Term, barrier bool) *txn.Shard {
 		return txn.Open(txn.Config{
@@ -181,8 +185,7 @@ func (t *Transactions) send(ctx context.Context, to ids.NodeID, req transactRequ
 		return t.serve(ctx, &req)
 	}
 	req.Cluster = t.backend.Dir.ClusterName()
-	if to == 0 || t.client == nil ||
-		t.client.Transact(ctx, to, req, &resp) != nil {
+	if to == 0 || t.client == nil || t.client.Transact(ctx, to, req, &resp) != nil {
 		return transactResponse{Code: txn.NotAvailable, Left: req.Topics}
 	}
 	return resp
