@@ -40,7 +40,7 @@ func (r *Repairer) Complete(open *hosting.Replica, move ids.LogIndex) bool {
 	}
 	c.asked = time.Now()
 	q := r.queue[g]
-	settled := q == nil || q.onlyLost && len(q.reported) == 0 && !q.unlocated && q.filesCause == nil
+	settled := q == nil || q.onlyLost && !q.hasReports()
 	return c.queued && settled && open.CloseCause() == nil
 }
 

@@ -54,7 +54,8 @@ func (r *Repairer) verify(t *target, s span) (p piece, err error) {
 		}
 	}
 	v, err := log.View(t.class(), 0).Verify(uint64(t.group), uint64(s.Lo), uint64(s.Hi), pieceBytes)
-	switch info, _ := log.Info(uint64(t.group)); {
+	info, _ := log.Info(uint64(t.group))
+	switch {
 	case errors.Is(err, wal.ErrUnavailable):
 		return piece{next: s.Hi}, nil
 	case errors.Is(err, wal.ErrCompacted) && t.open != nil && s.Lo <= t.open.Files.Last():
@@ -90,7 +91,8 @@ func (t *target) class() iosched.Class {
 func verifyFiles(t *target, s span) (_ piece, err error) {
 	var v store.Verified
 	files := t.open.Files
-	if hi := min(s.Hi, files.Last()+1); t.scrub != nil {
+	hi := min(s.Hi, files.Last()+1)
+	if t.scrub != nil {
 		v, err = files.Scrub(s.Lo, hi, pieceBytes, t.scrub.verified)
 	} else {
 		v, err = files.Verify(s.Lo, hi, pieceBytes)
@@ -130,16 +132,20 @@ func (r *Repairer) repairEntries(ctx context.Context, j *job, t *target, flaws [
 		switch {
 		case errors.Is(err, errHollowCopy):
 			j.needsRebuild(fmt.Errorf("entry %d: %w", first.Lo, err))
-			j.through, j.later, flaws = max(j.through, first.Lo), addSpan(j.later, first.span), flaws[1:]
+			j.through = max(j.through, first.Lo)
+			j.later = addSpan(j.later, first.span)
+			flaws = flaws[1:]
 			continue
 		case err != nil:
 			return left, err
 		case a == nil:
-			j.repaired, flaws = j.repaired+done, flaws[done:]
+			j.repaired += done
+			flaws = flaws[done:]
 			r.repairedEntries.Add(int64(done))
 			continue
 		case j.dropDeleted(t, first, a):
-			j.later, flaws = addSpan(j.later, first.span), flaws[1:]
+			j.later = addSpan(j.later, first.span)
+			flaws = flaws[1:]
 			continue
 		case t.stopped:
 			if dropped, err := r.settle(t, first.Lo, a); dropped || err != nil {
@@ -189,8 +195,11 @@ func (r *Repairer) replace(t *target, first flaw, copies []admin.Entry) (int, er
 	case len(entries) == 0:
 		return 0, errNoCopy
 	case first.cold:
-		if e, o := &entries[0], t.open.Obsolete(); first.hollow && o.CoversEntry(e.Index, e.Data) {
-			e.Data, entries = o.Hollow(e.Data), entries[:1] // the other replica has not freed the entry yet
+		e := &entries[0]
+		obsolete := t.open.Obsolete()
+		if first.hollow && obsolete.CoversEntry(e.Index, e.Data) { // the other replica has not freed the entry yet
+			e.Data = obsolete.Hollow(e.Data)
+			entries = entries[:1]
 		}
 		return repairFiles(t.open, entries)
 	}
@@ -248,14 +257,17 @@ func (r *Repairer) settle(t *target, index ids.LogIndex, a *answers) (dropped bo
 	write := func(record wal.Record) error {
 		return t.change(func() error { return s.AppendDurably(record) })
 	}
-	switch unconfirmed := uint64(index) > info.State.Commit; {
+	onlyReplica := t.stable && len(t.others) == 0
+	switch {
 	case err != nil:
 		return false, err
-	case unconfirmed && a.disprove(t, index, ids.Term(term)):
+	case uint64(index) <= info.State.Commit: // the WAL already records that the entry is committed
+		return false, nil
+	case a.disprove(t, index, ids.Term(term)):
 		r.Log.Info("dropping a damaged entry that was never committed", "topic", t.name, "partition", t.number,
 			"index", index)
 		return true, write(wal.Record{Stream: stream, Kind: wal.KindTruncateAfter, Index: uint64(index) - 1})
-	case unconfirmed && (a.confirm(index, ids.Term(term)) || t.stable && len(t.others) == 0):
+	case a.confirm(index, ids.Term(term)) || onlyReplica:
 		return false, write(wal.Record{
 			Stream: stream, Kind: wal.KindState, Index: uint64(index), Term: info.State.Term, Vote: info.State.Vote,
 		})

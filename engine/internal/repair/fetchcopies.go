@@ -136,10 +136,16 @@ func (a *answers) disprove(t *target, index ids.LogIndex, term ids.Term) bool {
 	}
 	nowhere := a.silent == nil && t.stable && len(a.peers) > 0
 	for _, c := range a.peers {
-		if c.Committed >= index && c.Term != 0 && c.Term != term || c.Committed < index && c.CommittedTerm > term {
+		otherEntryCommitted := c.Committed >= index && c.Term != 0 && c.Term != term
+		laterTermCommitted := c.Committed < index && c.CommittedTerm > term
+		if otherEntryCommitted || laterTermCommitted {
 			return true
 		}
-		nowhere = nowhere && c.Term != term && c.Committed < index && c.CommittedTerm > 0 && !c.Leads
+		lacksEntry := c.Term != term && c.Committed < index
+		keptLog := c.CommittedTerm > 0
+		if !lacksEntry || !keptLog || c.Leads {
+			nowhere = false
+		}
 	}
 	return nowhere
 }

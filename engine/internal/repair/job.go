@@ -56,12 +56,19 @@ const (
 // addSpan adds s to a sorted list of disjoint spans.
 func addSpan(list []span, s span) []span {
 	i, _ := slices.BinarySearchFunc(list, s.Lo, func(x span, lo ids.LogIndex) int { return cmp.Compare(x.Hi, lo) })
-	k := i
-	for ; k < len(list) && (list[k].Lo <= s.Hi || k == i && len(list) >= spansMax); k++ {
+	full := len(list) >= spansMax
+	k := i // s replaces list[i:k]
+	for ; k < len(list); k++ {
+		touches := list[k].Lo <= s.Hi
+		needsRoom := full && k == i
+		if !touches && !needsRoom {
+			break
+		}
 		s = span{min(s.Lo, list[k].Lo), max(s.Hi, list[k].Hi)}
 	}
-	if k == i && len(list) >= spansMax {
-		i, s.Lo = i-1, list[i-1].Lo
+	if full && k == i { // s follows the last span
+		i--
+		s.Lo = list[i].Lo
 	}
 	return slices.Replace(list, i, k, s)
 }
@@ -71,18 +78,25 @@ func mergeFlaws(flaws []flaw) (out []flaw) {
 	slices.SortFunc(flaws, func(a, b flaw) int { return cmp.Compare(a.Lo, b.Lo) })
 	for _, f := range flaws {
 		n := len(out) - 1
-		if n < 0 || len(out) < flawsMax && f.Lo >= out[n].Hi && (f.Lo > out[n].Hi || f.state != out[n].state) {
+		if n < 0 || len(out) < flawsMax && !f.continues(out[n]) {
 			out = append(out, f)
 			continue
 		}
 		if out[n].from < 0 {
 			out[n].from = f.from
 		}
-		out[n].Hi, out[n].to = max(out[n].Hi, f.Hi), max(out[n].to, f.to)
-		out[n].end, out[n].unwanted = max(out[n].end, f.end), out[n].unwanted || f.unwanted
+		out[n].Hi = max(out[n].Hi, f.Hi)
+		out[n].to = max(out[n].to, f.to)
+		out[n].end = max(out[n].end, f.end)
+		out[n].unwanted = out[n].unwanted || f.unwanted
 		out[n].cold = out[n].cold && f.cold
 	}
 	return out
+}
+
+// continues reports whether f overlaps an earlier flaw, or follows that flaw directly and has the same state.
+func (f flaw) continues(earlier flaw) bool {
+	return f.Lo < earlier.Hi || f.Lo == earlier.Hi && f.state == earlier.state
 }
 
 // turn does a bounded part of the job. It returns true if the job can continue at once.

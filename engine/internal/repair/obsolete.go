@@ -43,14 +43,19 @@ func (j *job) lastObstacle(t *target) flaw {
 // another replica waits for the entry. It is also so in a compacted partition, which could neither delete nor erase the
 // entry in any other way.
 func (t *target) unwanted(f flaw, a *answers) bool {
+	if t.open == nil {
+		return false
+	}
 	lacks := func(c admin.Copied) bool { return c.Committed < f.Lo }
-	return t.open != nil &&
-		(!t.stable || slices.ContainsFunc(a.peers, lacks) || a.silent == nil && t.open.Settings().Compact)
+	awaited := !t.stable || slices.ContainsFunc(a.peers, lacks)
+	return awaited || a.silent == nil && t.open.Settings().Compact
 }
 
 // dropDeleted starts a rebuild that begins after a damaged entry, if another replica has deleted that entry.
 func (j *job) dropDeleted(t *target, f flaw, a *answers) bool {
-	if unneeded := t.stopped || t.open != nil && f.to < 0 || t.expired(f); !unneeded || a.deleted() < f.Lo {
+	withoutRecords := t.open != nil && f.to < 0 // a command, or a batch below the log start
+	unneeded := t.stopped || withoutRecords || t.expired(f)
+	if !unneeded || a.deleted() < f.Lo {
 		return false
 	}
 	j.needsRebuild(fmt.Errorf("entry %d is damaged, and other replicas have already deleted it", f.Lo))

@@ -155,7 +155,7 @@ func (r *Repairer) copyPiece(ctx context.Context, j *job, t *target, s span) (*a
 		}
 		return j.files.Append(entries)
 	})
-	if a != nil && (a.deleted() >= s.Lo || t.open != nil && t.open.Files.First() > s.Lo) {
+	if a != nil && t.deletedOnAnyReplica(s.Lo, a) {
 		j.startAfter = s.Lo
 		return nil, err
 	}
@@ -180,13 +180,19 @@ func (r *Repairer) copyPiece(ctx context.Context, j *job, t *target, s span) (*a
 	return nil, j.files.Checkpoint(nil)
 }
 
+// deletedOnAnyReplica reports whether this replica or a replica that has answered has deleted an entry.
+func (t *target) deletedOnAnyReplica(index ids.LogIndex, a *answers) bool {
+	return a.deleted() >= index || t.open != nil && t.open.Files.First() > index
+}
+
 // finishFiles stores the partition's state in the new files, and replaces the old files of a closed replica.
 func (r *Repairer) finishFiles(ctx context.Context, j *job, t *target) (*answers, error) {
 	s := r.storage.Load()
 	start, last := j.files.Bounds()
-	if info, _ := s.WAL.Info(uint64(t.group)); info.First == uint64(last.Index)+1 &&
-		info.PrevTerm != uint64(last.Term) &&
-		last.Index > start.Index {
+	info, _ := s.WAL.Info(uint64(t.group))
+	hasEntries := last.Index > start.Index
+	adjoinsWAL := info.First == uint64(last.Index)+1
+	if hasEntries && adjoinsWAL && info.PrevTerm != uint64(last.Term) {
 		err := fmt.Errorf("the rebuilt files end with term %d, but the WAL expects %d", last.Term, info.PrevTerm)
 		return nil, errors.Join(err, r.discardRebuild(j, t))
 	}
@@ -196,8 +202,9 @@ func (r *Repairer) finishFiles(ctx context.Context, j *job, t *target) (*answers
 		}
 		// Another replica may have supplied a start that results from compaction. An older state would take that start
 		// for the log start.
-		if _, state, err := replica.UnpackMembers(c.State); (c.Start == nil || c.Start.Index < start.Index) &&
-			(err != nil || !partition.StateExplains(state, start.End)) {
+		mayBeOlder := c.Start == nil || c.Start.Index < start.Index
+		_, state, err := replica.UnpackMembers(c.State)
+		if mayBeOlder && (err != nil || !partition.StateExplains(state, start.End)) {
 			return errNoCopy
 		}
 		return j.files.Checkpoint(c.State)

@@ -89,6 +89,11 @@ func (q *queued) knows(s span) bool {
 	return slices.ContainsFunc(q.known, func(k span) bool { return k.Lo <= s.Lo && s.Hi <= k.Hi })
 }
 
+// hasReports reports whether damage was reported that the job has not seen yet.
+func (q *queued) hasReports() bool {
+	return len(q.reported) > 0 || q.unlocated || q.filesCause != nil
+}
+
 // New returns a Repairer that collects reports, but does nothing until Start is called.
 func New(cfg Config) *Repairer {
 	return &Repairer{
@@ -224,8 +229,9 @@ func (r *Repairer) serve(ctx context.Context, g ids.GroupID) time.Duration {
 		_ = r.Meta.Compact() // if this fails, the entries are fetched
 	}
 	more, err := r.turn(ctx, &q.job, t)
-	if err != nil && ctx.Err() == nil && !errors.Is(err, errStaged) && !errors.Is(err, hosting.ErrRemoved) &&
-		q.pause == pauseMax {
+	failed := err != nil && ctx.Err() == nil
+	expected := errors.Is(err, errStaged) || errors.Is(err, hosting.ErrRemoved)
+	if failed && !expected && q.pause == pauseMax {
 		r.Log.Warn("a repair has failed and is retried", "topic", t.name, "partition", t.number, "err", err)
 		problem.Note(r.Log, problem.TaskFailing, fmt.Sprintf("repair %s/%d", t.name, t.number), err)
 	} else if err == nil {
@@ -255,7 +261,7 @@ func (r *Repairer) find(g ids.GroupID, j *job) (t *target, assigned bool) {
 		return nil, r.Replicas.Get(g) != nil
 	}
 	topic, ok := view.Image.TopicByID(t.topic)
-	if !ok || t.closed != nil && t.closed.MayReopen() || t.open != nil && t.open.CloseCause() != nil {
+	if !ok || t.aboutToOpenOrClose() {
 		return nil, true
 	}
 	p := &topic.Partitions[t.number]
@@ -277,13 +283,22 @@ func (r *Repairer) find(g ids.GroupID, j *job) (t *target, assigned bool) {
 	return t, true
 }
 
+// aboutToOpenOrClose reports whether a partition's replica waits for the reconciler to open it or to close it.
+func (t *target) aboutToOpenOrClose() bool {
+	if t.open != nil {
+		return t.open.CloseCause() != nil
+	}
+	return t.closed.MayReopen()
+}
+
 // begin passes the new reports to a job that is due, and starts a pass if none is running. It returns the time until
 // the job is due.
 func (r *Repairer) begin(q *queued, t *target) time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	// A move that has begun during a long pause may wait for damage that is not listed.
-	if wait := time.Until(q.due); wait > 0 && (wait <= pauseMax || t.stable || len(q.damage) > 0) {
+	wait := time.Until(q.due)
+	endsEarly := wait > pauseMax && q.moveMayWait(t) // the move has begun during a long pause
+	if wait > 0 && !endsEarly {
 		return wait
 	}
 	if len(q.todo) == 0 && (q.files == nil || q.rebuild.state != Repairing) {
@@ -305,16 +320,22 @@ func (r *Repairer) begin(q *queued, t *target) time.Duration {
 	if q.filesCause != nil {
 		q.needsRebuild(q.filesCause)
 	}
-	if t.closed != nil && t.closed != q.closed && hosting.IsDamage(t.closed.Cause) &&
-		!errors.Is(t.closed.Cause, wal.ErrCorrupt) {
+	newlyClosed := t.closed != nil && t.closed != q.closed
+	if newlyClosed && isDamageOutsideWAL(t.closed.Cause) {
 		q.needsRebuild(t.closed.Cause)
 	}
-	q.closed, q.checkIndex = t.closed, q.checkIndex || q.unlocated
+	q.closed = t.closed
+	q.checkIndex = q.checkIndex || q.unlocated
 	q.reported = nil
 	q.unlocated = false
 	q.filesCause = nil
-	q.due, q.onlyLost = time.Now(), false
+	q.due = time.Now()
+	q.onlyLost = false
 	return 0
+}
+
+func isDamageOutsideWAL(err error) bool {
+	return hosting.IsDamage(err) && !errors.Is(err, wal.ErrCorrupt)
 }
 
 // end publishes the state of a job after a turn, and schedules the next turn. It removes a job that is finished.
@@ -323,32 +344,49 @@ func (r *Repairer) end(q *queued, t *target, more bool, err error) time.Duration
 	r.logChanges(q, t, damage)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	q.damage, q.obstacle, q.known = damage, obstacle, slices.Concat(q.todo, q.later)
+	q.damage = damage
+	q.obstacle = obstacle
+	q.known = slices.Concat(q.todo, q.later)
 	for _, f := range slices.Concat(q.left, q.found) {
 		q.known = append(q.known, f.span)
 	}
 	q.reported = slices.DeleteFunc(q.reported, q.knows) // the job's own requests report the damage again
-	q.onlyLost = err == nil && len(q.todo)+len(q.later) == 0 && q.rebuild == nil &&
-		!slices.ContainsFunc(damage, func(d Damage) bool { return d.State != Lost })
+	resting := err == nil && len(q.todo)+len(q.later) == 0 && q.rebuild == nil
+	q.onlyLost = resting && allLost(damage)
+	intact := err == nil && len(damage) == 0 && len(q.known) == 0
 	switch {
 	case more:
 		return 0
 	case len(q.reported) > 0:
 		q.due = time.Now().Add(pauseMin)
 		return pauseMin
-	case len(damage) == 0 && len(q.known) == 0 && err == nil && !q.unlocated && q.filesCause == nil:
+	case intact && !q.hasReports():
 		delete(r.queue, t.group)
 		return time.Hour
 	}
-	limit := lostPauseMax
-	if len(damage)+len(q.left) == 0 || obstacle.unwanted || len(damage) == 0 && !t.stable ||
-		slices.ContainsFunc(q.left, func(f flaw) bool { return f.state != Lost }) ||
-		slices.ContainsFunc(damage, func(d Damage) bool { return d.State != Lost }) {
-		limit = pauseMax
-	}
+	limit := q.pauseLimit(t)
 	wait := min(q.pause, limit)
 	q.due, q.pause = time.Now().Add(wait), min(2*wait, limit)
 	return wait
+}
+
+// pauseLimit returns the longest pause before the job's next turn. The pause may be long only if all damage is lost and
+// nothing waits for its removal.
+func (q *queued) pauseLimit(t *target) time.Duration {
+	hasDamage := len(q.damage)+len(q.left) > 0
+	mayHaveCopy := !allLost(q.damage) || slices.ContainsFunc(q.left, func(f flaw) bool { return f.state != Lost })
+	awaited := q.obstacle.unwanted || q.moveMayWait(t)
+	if !hasDamage || mayHaveCopy || awaited {
+		return pauseMax
+	}
+	return lostPauseMax
+}
+
+// moveMayWait reports whether a move may be waiting for damage that is not listed because it is obsolete.
+func (q *queued) moveMayWait(t *target) bool { return !t.stable && len(q.damage) == 0 }
+
+func allLost(damage []Damage) bool {
+	return !slices.ContainsFunc(damage, func(d Damage) bool { return d.State != Lost })
 }
 
 // stoppedAdvice is added to the description of a replica that cannot be repaired and cannot run.

@@ -188,11 +188,14 @@ func (r *Repairer) scrubReplica(ctx context.Context, t *target, at cursor) error
 			err = nil
 		}
 	}
-	if err != nil && ctx.Err() == nil && (t.open == nil || !t.open.Removed()) {
-		r.Log.Warn("the scrub could not read a replica", "group", t.group, "err", err)
-		return fmt.Errorf("read the replica of group %d: %w", t.group, err)
+	if err == nil || ctx.Err() != nil {
+		return nil
 	}
-	return nil
+	if t.open != nil && t.open.Removed() {
+		return nil
+	}
+	r.Log.Warn("the scrub could not read a replica", "group", t.group, "err", err)
+	return fmt.Errorf("read the replica of group %d: %w", t.group, err)
 }
 
 // capScrub counts bytes whose reading began at the given time, and keeps the scrub below its configured rate. It
@@ -278,7 +281,8 @@ func (r *Repairer) watchFiles(ctx context.Context) {
 			checked, saved = time.Now(), r.saveProgress(saved)
 		}
 		err = errors.Join(err, r.storage.Load().WAL.SaveCatalog())
-		if err != nil && !failing && !hosting.IsDiskFull(err) && r.Life.Err() == nil {
+		newFailure := err != nil && !failing
+		if newFailure && !hosting.IsDiskFull(err) && r.Life.Err() == nil {
 			r.Log.Warn("could not check the node's files or save the WAL's catalog", "err", err)
 		}
 		failing = err != nil
@@ -351,7 +355,8 @@ func (r *Repairer) saveProgress(saved []byte) []byte {
 	}
 	r.mu.Unlock()
 	b, err := json.Marshal(p)
-	if err != nil || bytes.Equal(b, saved) || p.Began.IsZero() && len(p.Damaged) == 0 && saved == nil {
+	nothingYet := saved == nil && p.Began.IsZero() && len(p.Damaged) == 0
+	if err != nil || bytes.Equal(b, saved) || nothingYet {
 		return saved
 	}
 	if datadir.WriteFile(r.Dir.FS, r.Dir.Home(), progressFile, b) != nil {
