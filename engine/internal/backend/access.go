@@ -128,15 +128,27 @@ func (a *Access) ChangeAccess(ctx context.Context, c access.Change) error {
 	if len(c.SetCredentials) > 0 {
 		c.Decoy = []byte(rand.Text())
 	}
+	for _, part := range splitChange(c) {
+		if err := a.commit(ctx, &metadata.ChangeAccess{Change: part}); err != nil {
+			return kafkaError(err)
+		}
+	}
+	return nil
+}
+
+// splitChange returns the parts of a change that fit into one record each, in the order in which they must be
+// committed. The first part holds everything that is not an ACL.
+func splitChange(c access.Change) (parts []access.Change) {
 	denyFirst := func(a, b access.ACL) int { return cmp.Compare(a.Permission, b.Permission) }
-	add, remove := slices.SortedStableFunc(slices.Values(c.AddACLs), denyFirst),
-		slices.SortedStableFunc(slices.Values(c.RemoveACLs), denyFirst)
+	add := slices.SortedStableFunc(slices.Values(c.AddACLs), denyFirst)
+	remove := slices.SortedStableFunc(slices.Values(c.RemoveACLs), denyFirst)
 	slices.Reverse(remove)
 	for {
 		c.AddACLs, add = access.SplitACLs(add, aclBytesPerRecord)
 		c.RemoveACLs, remove = access.SplitACLs(remove, aclBytesPerRecord)
-		if err := a.commit(ctx, &metadata.ChangeAccess{Change: c}); err != nil || len(add)+len(remove) == 0 {
-			return kafkaError(err)
+		parts = append(parts, c)
+		if len(add)+len(remove) == 0 {
+			return parts
 		}
 		c = access.Change{}
 	}

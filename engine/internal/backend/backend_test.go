@@ -3,7 +3,9 @@ package backend
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"testing"
+	"testing/synctest"
 
 	"dyno/engine/admin"
 	"dyno/engine/ids"
@@ -11,6 +13,7 @@ import (
 	"dyno/engine/internal/leadership"
 	"dyno/engine/internal/metastore/metatest"
 	"dyno/engine/kafka"
+	"dyno/engine/metadata"
 	"dyno/engine/replica"
 )
 
@@ -65,4 +68,53 @@ func TestRefusalOfAnOlderLeader(t *testing.T) {
 			t.Errorf("%s: %v", kind, got)
 		}
 	}
+}
+
+// The partition has replicas on the nodes 2, 3 and 4. Node 1 knows only what the metadata says.
+func TestViewOfAPartition(t *testing.T) {
+	for name, tt := range map[string]struct {
+		elected, forClients bool
+		fenced              nodes
+		leader              ids.NodeID
+		isr                 nodes
+	}{
+		"the first election, for clients":   {forClients: true, leader: 2, isr: nodes{2, 3, 4}},
+		"the first election, for operators": {},
+		"a minority is fenced":              {forClients: true, fenced: nodes{4}, leader: 2, isr: nodes{2, 3, 4}},
+		"a majority is fenced":              {forClients: true, fenced: nodes{3, 4}},
+		"the preferred leader is fenced":    {forClients: true, fenced: nodes{2}},
+		"a leader is elected":               {forClients: true, elected: true, leader: 3, isr: nodes{3, 4}},
+	} {
+		simulate(t, name, func(t *testing.T) {
+			n := metatest.Start(t, "", "", "", "")
+			id := n.Topic("t", nodes{2, 3, 4}).ID
+			if tt.elected {
+				n.Change(&metadata.SetISR{Node: 3,
+					Partitions: []metadata.PartitionISR{{Topic: id, Term: 1, ISR: nodes{3, 4}}}})
+			}
+			for _, node := range tt.fenced {
+				n.Fence(node)
+			}
+			topic, _ := n.Meta.Image().TopicByID(id)
+			got := newBackend(n).View(topic, tt.forClients).Partitions[0]
+			if got.Leader != tt.leader || !slices.Equal(got.ISR, tt.isr) || !slices.Equal(got.Offline, tt.fenced) {
+				t.Errorf("got %+v, want leader %d with the ISR %v", got, tt.leader, tt.isr)
+			}
+		})
+	}
+}
+
+func TestLeaderOfTheLaterTermIsShown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := metatest.Start(t, "", "")
+		topic := n.Topic("t", nodes{1})
+		term := n.HostPartition(topic, 0).Group.Status().Term
+		for stored, want := range map[ids.Term]ids.NodeID{term - 1: 1, term: 1, term + 1: 2} {
+			known := metadata.Topic{ID: topic.ID, Partitions: []metadata.Partition{{Leader: 2, Term: stored}}}
+			leader, epoch := newBackend(n).electedLeader(&known, 0)
+			if leader != want || epoch != max(term, stored).Epoch() {
+				t.Errorf("stored term %d: got leader %d in epoch %d, want leader %d", stored, leader, epoch, want)
+			}
+		}
+	})
 }
