@@ -5,6 +5,8 @@ import (
 	"slices"
 	"testing"
 
+	"pgregory.net/rapid"
+
 	"dyno/engine/admin"
 	"dyno/engine/ids"
 )
@@ -76,4 +78,39 @@ func TestMergeFlaws(t *testing.T) {
 	if !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
+}
+
+func drawSpan(t *rapid.T) span {
+	lo := ids.LogIndex(rapid.IntRange(1, 40).Draw(t, "lo"))
+	return span{lo, lo + ids.LogIndex(rapid.IntRange(1, 6).Draw(t, "length"))}
+}
+
+// entriesOf lists the entries of the spans in the order of the spans.
+func entriesOf(spans ...span) (list []ids.LogIndex) {
+	for _, s := range spans {
+		for index := s.Lo; index < s.Hi; index++ {
+			list = append(list, index)
+		}
+	}
+	return list
+}
+
+// Below the limits, spans and flaws list exactly the added entries, once each and in ascending order.
+func TestMergingKeepsTheEntries(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		added := rapid.SliceOf(rapid.Custom(drawSpan)).Draw(t, "spans")
+		want := slices.Compact(slices.Sorted(slices.Values(entriesOf(added...))))
+		var list, merged []span
+		var flaws []flaw
+		for _, s := range added {
+			list = addSpan(list, s)
+			flaws = append(flaws, flaw{span: s, state: rapid.SampledFrom([]string{Lost, Waiting}).Draw(t, "state")})
+		}
+		for _, f := range mergeFlaws(flaws) {
+			merged = append(merged, f.span)
+		}
+		if !slices.Equal(entriesOf(list...), want) || !slices.Equal(entriesOf(merged...), want) {
+			t.Fatalf("the spans are %v and the flaws are %v, want the entries %v", list, merged, want)
+		}
+	})
 }
