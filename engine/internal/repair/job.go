@@ -85,6 +85,9 @@ func mergeFlaws(flaws []flaw) (out []flaw) {
 		if out[n].from < 0 {
 			out[n].from = f.from
 		}
+		if out[n].state == Lost && f.Hi > out[n].Hi { // the added entries may still have a good copy
+			out[n].state, out[n].reason = f.state, f.reason
+		}
 		out[n].Hi = max(out[n].Hi, f.Hi)
 		out[n].to = max(out[n].to, f.to)
 		out[n].end = max(out[n].end, f.end)

@@ -80,6 +80,25 @@ func TestMergeFlaws(t *testing.T) {
 	}
 }
 
+// A range that grows must not call an entry lost while a replica may have it.
+func TestMergedFlawsHideNoWaitingEntry(t *testing.T) {
+	for name, lost := range map[string]int{"overlapping": 1, "above the limit": flawsMax} {
+		var flaws []flaw
+		for i := range ids.LogIndex(lost) {
+			flaws = append(flaws, flaw{span: span{10 * i, 10*i + 5}, state: Lost})
+		}
+		last := flaws[lost-1].span
+		waiting := span{last.Hi + 1, last.Hi + 2}
+		if lost == 1 {
+			waiting.Lo = last.Hi - 1
+		}
+		got := mergeFlaws(append(flaws, flaw{span: waiting, state: Waiting}))
+		if len(got) != lost || got[lost-1].Hi != waiting.Hi || got[lost-1].state != Waiting {
+			t.Errorf("%s: the last of %d ranges is %v", name, len(got), got[len(got)-1])
+		}
+	}
+}
+
 func drawSpan(t *rapid.T) span {
 	lo := ids.LogIndex(rapid.IntRange(1, 40).Draw(t, "lo"))
 	return span{lo, lo + ids.LogIndex(rapid.IntRange(1, 6).Draw(t, "length"))}
