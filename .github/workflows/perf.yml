@@ -42,8 +42,27 @@ jobs:
           key: perf-${{ github.sha }}
           restore-keys: perf-
       - run: make build BASE=HEAD && bin/dyno gate --base HEAD --check latency
-      - name: each API and each control loop has a workload
-        run: make test-slow SLOW=./bench/internal/simtime LONG=WorkloadsCover
+
+  workloads:
+    name: each API and each control loop has a workload
+    if: github.event_name != 'push'
+    runs-on: ubuntu-latest
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v7
+      - uses: actions/setup-go@v7
+        with:
+          go-version: "1.26.8"
+          cache: false
+      - uses: actions/cache/restore@v5
+        with:
+          path: |
+            ~/.cache/dyno
+            ~/.cache/go-build
+            ~/go/pkg/mod
+          key: perf-${{ github.event.pull_request.base.sha || github.event.merge_group.base_sha }}
+          restore-keys: perf-
+      - run: make test-slow SLOW=./bench/internal/simtime ONLY=WorkloadsCover
 
   gate:
     if: github.event_name != 'push'
