@@ -133,7 +133,7 @@ var topicKeys = []Key{
 		Doc: "Age below which compaction leaves a record alone, in milliseconds."},
 	{Name: MinInsyncKey, Broker: MinInsyncKey, Type: TypeInt, Default: "0", min: 1,
 		Doc: "Number of replicas that must store a record before acks=all is answered. It is capped at the " +
-			"replication factor. Differs from Kafka: the default is a majority of the replicas."},
+			"replication factor. Differs from Kafka: a majority of the replicas is the default and the minimum."},
 	{Name: MinSitesKey, Broker: MinSitesKey, Type: TypeInt, Default: "1", min: 1,
 		Doc: "Number of sites that must store a record before consumers see it and acks=all is answered. " +
 			"A node's site is the part of broker.rack before the first slash."},
