@@ -85,7 +85,7 @@ func mergeFlaws(flaws []flaw) (out []flaw) {
 		if out[n].from < 0 {
 			out[n].from = f.from
 		}
-		if out[n].state == Lost && f.Hi > out[n].Hi { // the added entries may still have a good copy
+		if out[n].state == Lost && f.state != Lost { // a part of the range may still have a good copy
 			out[n].state, out[n].reason = f.state, f.reason
 		}
 		out[n].Hi = max(out[n].Hi, f.Hi)

@@ -127,6 +127,10 @@ func TestMergingKeepsTheEntries(t *testing.T) {
 		}
 		for _, f := range mergeFlaws(flaws) {
 			merged = append(merged, f.span)
+			hidden := func(in flaw) bool { return in.state == Waiting && in.Lo < f.Hi && f.Lo < in.Hi }
+			if f.state == Lost && slices.ContainsFunc(flaws, hidden) {
+				t.Fatalf("the lost range %v hides a waiting entry", f.span)
+			}
 		}
 		if !slices.Equal(entriesOf(list...), want) || !slices.Equal(entriesOf(merged...), want) {
 			t.Fatalf("the spans are %v and the flaws are %v, want the entries %v", list, merged, want)
