@@ -91,9 +91,9 @@ experiments: build build-peers ## smoke-test every experiment (--quick); ARGS=--
 	$(if $(KAFKA_HOME),$(DYNO) experiment compaction $(QUICK) --plain-progress $(ARGS))
 
 .PHONY: scoreboard
-scoreboard: build build-peers ## measure 20 figures beside Kafka and the floor, and write their pages; 2 hours, root and KAFKA_HOME; ARGS=--quick
+scoreboard: build build-peers ## measure 20 figures beside Kafka and the floor, and write their pages; 2 hours, sudo and KAFKA_HOME; ARGS=--quick
 	$(GO) build -o bin/scoreboard ./bench/scoreboard
-	bin/scoreboard $(ARGS)
+	$(if $(findstring --pages,$(ARGS)),,$$([ "$$(id -u)" = 0 ] || echo sudo)) env KAFKA_HOME="$(KAFKA_HOME)" PATH="$$PATH:/usr/sbin" bin/scoreboard $(ARGS)
 
 .PHONY: report
 report: build ## list the results, or regenerate the report of DIR=results/…

@@ -9,10 +9,10 @@ import (
 	"dyno/bench/stats"
 )
 
-// board is a complete scoreboard, whose parts ran on one commit and one kind of machine.
+// board is a scoreboard whose parts ran on one commit and one kind of machine.
 type board struct {
-	runs map[string]*record.Run // by the name of the part
-	rows []row
+	first *record.Run // the result of the first part
+	rows  []row       // in the order of figures
 }
 
 // row is a figure with its measurements.
@@ -28,28 +28,44 @@ type row struct {
 
 // readBoard reads the result of each part from its directory.
 func readBoard(dirs map[string]string) (*board, error) {
-	b := &board{runs: map[string]*record.Run{}}
+	b := &board{}
 	for _, p := range parts {
-		run, err := record.Open(dirs[p.name])
-		if err != nil {
-			return nil, fmt.Errorf("read part %s: %w", p.name, err)
-		}
-		b.runs[p.name] = run
-		if err := checkRun(run, b.first()); err != nil {
+		if err := b.add(p, dirs[p.name]); err != nil {
 			return nil, fmt.Errorf("part %s: %w", p.name, err)
 		}
-	}
-	for _, f := range figures {
-		r, err := readRow(f, b.runs[f.part])
-		if err != nil {
-			return nil, fmt.Errorf("part %s: %w", f.part, err)
-		}
-		b.rows = append(b.rows, r)
 	}
 	return b, nil
 }
 
-func (b *board) first() *record.Run { return b.runs[parts[0].name] }
+// add checks the result of a part, and adds its rows.
+func (b *board) add(p part, dir string) error {
+	run, err := record.Open(dir)
+	if err != nil {
+		return err
+	}
+	if b.first == nil {
+		b.first = run
+		b.rows = make([]row, len(figures))
+	}
+	if err := checkRun(run, b.first); err != nil {
+		return err
+	}
+	for i, f := range figures {
+		if f.part != p.name {
+			continue
+		}
+		if b.rows[i], err = readRow(f, run); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// kafkaVersion returns "" if the run had no Kafka.
+func kafkaVersion(run *record.Run) string {
+	version, _ := run.Config[conclusion.VersionOf+"kafka"].(string)
+	return version
+}
 
 // checkRun returns an error if a run may not stand beside the first run of the scoreboard.
 func checkRun(run, first *record.Run) error {
@@ -59,6 +75,9 @@ func checkRun(run, first *record.Run) error {
 	}
 	if machineOf(run) != machineOf(first) {
 		return fmt.Errorf("it ran on %+v, and the first part ran on %+v", machineOf(run), machineOf(first))
+	}
+	if version := kafkaVersion(run); version != "" && version != kafkaVersion(first) {
+		return fmt.Errorf("it ran Kafka %s, and the first part ran Kafka %s", version, kafkaVersion(first))
 	}
 	for _, arm := range run.Arms {
 		for _, rep := range arm.Repetitions {

@@ -16,9 +16,10 @@ var parts = []part{
 	{name: "everyday", experiment: "sustained", minutes: 38,
 		only:      "default-producer,end-to-end,cold-backlog,four-consumers,low-rate",
 		fullFlags: []string{"--duration", "30s"},
-		setting:   "Three brokers on a fast disk, past dyno's WAL budget. The topics grow, and a window has 30 s."},
+		setting:   "Three brokers on a fast disk, past dyno's WAL budget and without retention, for 30 s."},
 	{name: "retention", experiment: "sustained", only: "producers,restart/4GB", minutes: 10,
-		setting: "Three brokers whose retention deletes records, and the restart of one broker with a cold page cache."},
+		setting: "Three brokers with retention and segments of 4 MiB, each of which Kafka syncs when it is full. " +
+			"The restart is that of one broker with a cold page cache."},
 	{name: "floor", experiment: "floor", fullFlags: []string{"--repetitions", "6"}, minutes: 8,
 		setting: "The floor is the simplest program that syncs three copies of each batch."},
 	{name: "disk", experiment: "disk", flags: []string{"--disk", "20MB/s,3000iops,queue"}, minutes: 7,

@@ -19,10 +19,10 @@ import (
 	"dyno/internal/sudo"
 )
 
-const usage = `Usage: sudo KAFKA_HOME=DIR make scoreboard [ARGS=FLAG]
+const usage = `Usage: KAFKA_HOME=DIR make scoreboard [ARGS=FLAG]
 
-Measures one commit beside Apache Kafka and the floor, in less than two hours on an idle machine. It needs root, Java,
-a clean checkout and 40 GB of disk. After an interruption, the same command resumes. It then writes results/scoreboard,
+Measures one commit beside Apache Kafka and the floor, in less than two hours on an idle machine. It needs sudo, Java,
+a clean checkout and 50 GB of disk. After an interruption, the same command resumes. It then writes results/scoreboard,
 results/README.md and the table in README.md.
 
 `
@@ -30,6 +30,7 @@ results/README.md and the table in README.md.
 func main() {
 	m := measurement{root: ".", out: os.Stdout}
 	flag.StringVar(&m.dyno, "dyno", "bin/dyno", "the binary to measure; dyno-peers must be in the same directory")
+	flag.StringVar(&m.data, "data", "", "directory for the temporary data of the brokers (default "+workDir+")")
 	flag.BoolVar(&m.quick, "quick", false, "smoke test: tiny loads, whose table is printed and not recorded")
 	pagesOnly := flag.Bool("pages", false, "measure nothing, and write the pages again from results/scoreboard")
 	flag.Usage = func() {
@@ -56,7 +57,7 @@ func main() {
 
 func measureAndPublish(m *measurement) (err error) {
 	if os.Geteuid() != 0 {
-		return errors.New("limited disks and links need root: run sudo KAFKA_HOME=DIR make scoreboard")
+		return errors.New("limited disks and links need root: run make scoreboard, which calls sudo")
 	}
 	if os.Getenv("KAFKA_HOME") == "" {
 		return errors.New("KAFKA_HOME is not set: set it to the directory of an Apache Kafka")

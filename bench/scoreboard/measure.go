@@ -23,6 +23,7 @@ const (
 type measurement struct {
 	root   string
 	dyno   string
+	data   string // the directory for the brokers' data, if it is not beside the results
 	commit record.Commit
 	quick  bool
 	out    io.Writer
@@ -42,17 +43,16 @@ func (m *measurement) run(ctx context.Context) error {
 			return err
 		}
 	}
-	results := map[string]string{}
+	b, results := &board{}, map[string]string{}
 	for i, p := range parts {
 		dir, err := m.measurePart(ctx, i, filepath.Join(work, p.name))
 		if err != nil {
 			return fmt.Errorf("measure part %s: %w", p.name, err)
 		}
+		if err := b.add(p, dir); err != nil {
+			return fmt.Errorf("part %s: %w; to measure the part again, delete %s", p.name, err, dir)
+		}
 		results[p.name] = dir
-	}
-	b, err := readBoard(results)
-	if err != nil {
-		return fmt.Errorf("%w; to measure a part again, delete its directory in %s", err, work)
 	}
 	fmt.Fprint(m.out, "\n", b.fullTable())
 	if m.quick {
@@ -87,14 +87,15 @@ func (m *measurement) measurePart(ctx context.Context, i int, dir string) (strin
 	default:
 		fmt.Fprintf(m.out, "%s about %d minutes, of %d that are left\n", label, p.minutes, minutesOf(parts[i:]))
 	}
-	if err := m.experiment(ctx, p.arguments(dir, m.quick)); err != nil {
-		return "", fmt.Errorf("%w; the same command resumes here", err)
-	}
+	failure := m.experiment(ctx, m.arguments(p, dir))
 	result, err = findResult(dir)
-	if err == nil && result == "" {
-		return "", errors.New("the experiment wrote no result")
+	switch {
+	case result != "" || err != nil: // an experiment that found a violation has written a result that says so
+		return result, err
+	case failure != nil:
+		return "", fmt.Errorf("%w; the same command resumes here", failure)
 	}
-	return result, err
+	return "", errors.New("the experiment wrote no result")
 }
 
 // findResult returns the directory of the newest result below dir, or "" if there is none.
@@ -127,9 +128,12 @@ func (p part) selection(quick bool) []string {
 }
 
 // arguments returns all arguments of `dyno experiment` for a run that writes its result below dir.
-func (p part) arguments(dir string, quick bool) []string {
-	args := append(p.selection(quick), "--results", dir, "--plain-progress")
-	if !quick {
+func (m *measurement) arguments(p part, dir string) []string {
+	args := append(p.selection(m.quick), "--results", dir, "--plain-progress")
+	if m.data != "" {
+		args = append(args, "--data", m.data)
+	}
+	if !m.quick {
 		args = append(args, "--record")
 	}
 	return args

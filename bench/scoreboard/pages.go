@@ -74,19 +74,27 @@ func paragraph(format string, args ...any) string {
 
 // method says how to read the tables.
 func (b *board) method() string {
-	first := b.first()
-	return paragraph("Kafka %v runs with its defaults, so it does not sync, and producers use acks=all. **Bold** "+
-		"marks where dyno loses to Kafka. Brokers and clients share %d cores and one disk, so the figures do not "+
-		"predict a cluster of separate machines.",
-		first.Config[conclusion.VersionOf+"kafka"], first.Environment.Facts.Cores)
+	first := b.first
+	return paragraph("Producers use acks=all. dyno syncs each record, and Kafka %v does not, which is its default. "+
+		"**Bold** marks where dyno loses to Kafka. Brokers and clients share %d cores and one disk, so the figures do "+
+		"not predict a cluster of separate machines.", kafkaVersion(first), first.Environment.Facts.Cores)
 }
 
 func (b *board) readmeSection() string {
-	table := "\n| load and figure | dyno | Kafka | dyno / Kafka |\n|---|---|---|---|\n"
+	table := "\n| load and figure | dyno | Kafka | dyno / Kafka | runs |\n|---|---|---|---|---|\n"
+	shown := map[string]bool{}
 	for _, r := range b.rows {
 		if r.headline {
 			table += tableRow(r.boldIfLost(r.title), r.amount(r.dynoValues), r.amount(r.otherValues),
-				r.boldIfLost(r.medianRatio()))
+				r.boldIfLost(r.medianRatio()), r.runs())
+			shown[r.part] = true
+		}
+	}
+	table += "\n"
+	for _, p := range parts {
+		if shown[p.name] {
+			item := textfile.Wrap(fmt.Sprintf("`%s`: %s", p.name, p.setting), columns-2)
+			table += "- " + strings.Join(item, "\n  ") + "\n"
 		}
 	}
 	more := paragraph("[The scoreboard](%s) has %d figures of the same commit, with their ranges, targets and "+
@@ -95,7 +103,7 @@ func (b *board) readmeSection() string {
 }
 
 func (b *board) resultsPage() string {
-	first := b.first()
+	first := b.first
 	facts := first.Environment.Facts
 	page := "# Scoreboard\n\n" + generated + "\n"
 	page += paragraph("These figures were measured on commit %.10s on %s, with %d cores of %s and %d GiB of memory.",
@@ -104,16 +112,16 @@ func (b *board) resultsPage() string {
 	page += "\n![How many times better dyno is than Kafka or the floor, for each figure](scoreboard/scoreboard.svg)\n"
 	page += paragraph("A figure is the median of its runs, in which the systems alternate. A ratio is the median " +
 		"over pairs of runs, so it can differ from the quotient of the columns. A target was set before its run. " +
-		"Its verdict is unclear if the runs were too few, too noisy or not level.")
+		"It is judged by the median, even of a single run, and is unclear if a rate was not level. Only the floor's " +
+		"targets need a confidence interval.")
 	page += "\n" + b.fullTable()
 	page += "\n## The runs\n"
-	page += paragraph("`sudo KAFKA_HOME=DIR make scoreboard` repeats all runs. The data of a run lists its settings " +
+	page += paragraph("`make scoreboard` repeats all runs. The data of a run lists its settings " +
 		"and its warnings, and `make report DIR=results/scoreboard/NAME` draws its report.")
-	page += "\n| run | setting | minutes | `dyno experiment` |\n|---|---|---|---|\n"
+	page += "\n| run | setting | `dyno experiment` |\n|---|---|---|\n"
 	for _, p := range parts {
 		link := fmt.Sprintf("[%s](scoreboard/%[1]s/%s)", p.name, record.RunFile)
-		minutes := fmt.Sprintf("%.0f", b.runs[p.name].Seconds/60)
-		page += tableRow(link, p.setting, minutes, "`"+strings.Join(p.selection(false), " ")+"`")
+		page += tableRow(link, p.setting, "`"+strings.Join(p.selection(false), " ")+"`")
 	}
 	return page + paragraph("The other directories here answer questions of design, on other commits. "+
 		"[The manual](../docs/experiments.md) describes those experiments.")
@@ -127,9 +135,8 @@ func (b *board) fullTable() string {
 		if r.other != "" {
 			other = fmt.Sprintf("%s: %s", r.rival, r.amount(r.otherValues))
 		}
-		runs := fmt.Sprintf("%d in %s", len(r.dynoValues), r.part)
 		table += tableRow(r.area, r.boldIfLost(r.title), r.amount(r.dynoValues), other,
-			r.boldIfLost(r.medianRatio())+r.ratioRange(), r.verdict(), runs)
+			r.boldIfLost(r.medianRatio())+r.ratioRange(), r.verdict(), r.runs())
 	}
 	return table
 }
@@ -165,6 +172,8 @@ func (r row) boldIfLost(text string) string {
 	}
 	return text
 }
+
+func (r row) runs() string { return fmt.Sprintf("%d in `%s`", len(r.dynoValues), r.part) }
 
 func (r row) medianRatio() string {
 	if len(r.ratios) == 0 {

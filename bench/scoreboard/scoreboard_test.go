@@ -112,10 +112,11 @@ func TestPagesShowWinsLossesAndTargets(t *testing.T) {
 	}
 	for name, wanted := range map[string][]string{
 		readme: {"# dyno\n", "\n## Limits\n\nkept\n",
-			"| Kafka's producer benchmark, 1 KiB: rate | 6 records/s | 3 records/s | 2 |",
+			"| Kafka's producer benchmark, 1 KiB: rate | 6 records/s | 3 records/s | 2 | 1 in `everyday` |",
+			"- `retention`: Three brokers with retention and segments of 4 MiB",
 			"| **200 records/s: bytes written per byte and replica** | 6 | 3 | **2** |"},
 		resultsPage: {"commit aaaaaaaaaa on 2027-01-01",
-			"| Kafka: 3 records/s | 2 | ≥ 2.50x: **missed** | 1 in everyday |",
+			"| Kafka: 3 records/s | 2 | ≥ 2.50x: **missed** | 1 in `everyday` |",
 			"| 500 records/s: CPU time per record | 6 µs | the floor: 3 µs | 2 | ≤ 2.00x: **missed** |"},
 		chartFile: {">2x Kafka<", ">0.5x Kafka<", ">0.5x the floor<"},
 	} {
@@ -161,6 +162,7 @@ func TestUnfitResultsChangeNoPage(t *testing.T) {
 			r.Environment.Facts.Cores++
 			r.Environment.Fingerprint = r.Environment.Facts.Fingerprint()
 		},
+		"it ran Kafka 9.9": func(r *record.Run) { r.Config["version_kafka"] = "9.9" },
 		"violated a guarantee: lost": func(r *record.Run) {
 			rep := &r.Arm("kill/dyno").Repetitions[0]
 			rep.Status, rep.Problem = record.Failed, "lost"
@@ -175,8 +177,8 @@ func TestUnfitResultsChangeNoPage(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want an error with %q", err, want)
 		}
-		if l.read(readme) != testReadme {
-			t.Errorf("%s: the README has changed", want)
+		if l.read(readme) != testReadme || slices.Contains(l.ran, "age") {
+			t.Errorf("%s: the README has changed, or a later part ran", want)
 		}
 	}
 }
