@@ -92,7 +92,7 @@ experiments: build build-peers ## smoke-test every experiment (--quick); ARGS=--
 
 .PHONY: scoreboard
 scoreboard: build build-peers ## measure 20 figures beside Kafka and the floor, and write their pages; 2 hours, sudo and KAFKA_HOME; ARGS=--quick
-	$(GO) build -o bin/scoreboard ./bench/scoreboard
+	$(GO) build -o bin/scoreboard ./cmd/internal/scoreboard
 	$(if $(findstring --pages,$(ARGS)),,$$([ "$$(id -u)" = 0 ] || echo sudo)) env KAFKA_HOME="$(KAFKA_HOME)" PATH="$$PATH:/usr/sbin" bin/scoreboard $(ARGS)
 
 .PHONY: report

@@ -15,6 +15,7 @@ import (
 	"dyno/bench/internal/lab"
 	"dyno/bench/internal/process"
 	"dyno/bench/internal/ratesearch"
+	"dyno/bench/internal/scoreboard"
 	"dyno/bench/record"
 	"dyno/internal/textfile"
 )
@@ -55,6 +56,8 @@ type (
 	Mutant = compare.Mutant
 	// Options configures the directories and the output of a benchmark run.
 	Options = lab.Options
+	// ScoreboardConfig configures a run of the scoreboard.
+	ScoreboardConfig = scoreboard.Config
 	// SuiteConfig configures a run of the standard suite of produce benchmarks.
 	SuiteConfig = benchmark.SuiteConfig
 	// Task is the work that one process performs to measure one configuration (Cell) of an experiment.
@@ -269,3 +272,7 @@ func RunTrials(ctx context.Context, opt Options, cfg CompareConfig, root string,
 func WriteTrials(w io.Writer, lines []TrialLine) error {
 	return history.WriteTrials(w, lines)
 }
+
+// Scoreboard measures one commit beside Apache Kafka and the floor, and generates the pages that show the figures. It
+// takes hours, and resumes an interrupted call. The working directory must be the root of a checkout of dyno.
+func Scoreboard(ctx context.Context, cfg ScoreboardConfig) error { return scoreboard.Run(ctx, cfg) }

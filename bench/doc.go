@@ -34,7 +34,7 @@
 //	faults that test the gate      internal/compare/mutants.go, dyno/internal/slowdown, and dyno/internal/mutant
 //	history of main, gate trials   internal/history
 //	experiments                    internal/experiments, one file each
-//	the scoreboard                 scoreboard, which runs parts of experiments
+//	the scoreboard                 internal/scoreboard, which runs parts of experiments
 //	the order of repetitions       internal/lab/repetition_order.go
 //	the produce suite              internal/benchmark/produce_suite.go
 //	steady-state storage sizes     internal/lab/storage.go

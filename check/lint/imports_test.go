@@ -58,7 +58,7 @@ var lab = [][]string{
 	{"internal/ratesearch"},
 	{"internal/benchmark", "internal/experiments"},
 	{"internal/compare"},
-	{"bisect", "internal/history", "scoreboard"},
+	{"bisect", "internal/history", "internal/scoreboard"},
 	{"."},
 }
 

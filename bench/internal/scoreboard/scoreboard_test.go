@@ -1,4 +1,4 @@
-package main
+package scoreboard
 
 import (
 	"context"
@@ -30,8 +30,8 @@ type fakeLab struct {
 
 func newFakeLab(t *testing.T) *fakeLab {
 	l := &fakeLab{t: t}
-	l.m = &measurement{root: t.TempDir(), commit: record.Commit{Hash: strings.Repeat("a", 40)}, out: io.Discard,
-		experiment: l.experiment}
+	l.m = &measurement{Config: Config{Out: io.Discard}, root: t.TempDir(), experiment: l.experiment,
+		commit: record.Commit{Hash: strings.Repeat("a", 40)}}
 	if err := os.WriteFile(filepath.Join(l.m.root, readme), []byte(testReadme), 0o644); err != nil {
 		t.Fatal(err)
 	}
@@ -65,7 +65,7 @@ func (l *fakeLab) experiment(_ context.Context, args []string) error {
 }
 
 func (l *fakeLab) measure(e *lab.Experiment) *record.Run {
-	model, err := record.Open("../../results/20270105.01-floor")
+	model, err := record.Open("../../../results/20270105.01-floor")
 	if err != nil {
 		l.t.Fatal(err)
 	}
@@ -189,7 +189,7 @@ func TestUncommittedChangesAllowOnlyAQuickRun(t *testing.T) {
 	if err := l.m.run(t.Context()); err == nil || len(l.ran) > 0 {
 		t.Errorf("a full run returned %v after the parts %v", err, l.ran)
 	}
-	l.m.quick = true
+	l.m.Quick = true
 	if err := l.m.run(t.Context()); err != nil || l.read(readme) != testReadme {
 		t.Errorf("a quick run returned %v, or changed the README", err)
 	}

@@ -1,4 +1,4 @@
-package main
+package scoreboard
 
 // part is one run of `dyno experiment`. Its result supplies some figures of the scoreboard.
 type part struct {

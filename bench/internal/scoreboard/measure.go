@@ -1,10 +1,9 @@
-package main
+package scoreboard
 
 import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -21,23 +20,20 @@ const (
 
 // measurement runs the parts of the scoreboard on one commit.
 type measurement struct {
+	Config
 	root   string
-	dyno   string
-	data   string // the directory for the brokers' data, if it is not beside the results
 	commit record.Commit
-	quick  bool
-	out    io.Writer
 	// experiment runs `dyno experiment` with the arguments.
 	experiment func(ctx context.Context, args []string) error
 }
 
 // run measures the parts that have no result yet, and then publishes the scoreboard.
 func (m *measurement) run(ctx context.Context) error {
-	if !m.quick && !m.commit.Exact() {
-		return fmt.Errorf("%s was not built from a clean commit: commit your changes, or pass ARGS=--quick", m.dyno)
+	if !m.Quick && !m.commit.Exact() {
+		return fmt.Errorf("%s was not built from a clean commit: commit your changes, or pass ARGS=--quick", m.Dyno)
 	}
 	work := filepath.Join(m.root, workDir, m.commit.Hash)
-	if m.quick {
+	if m.Quick {
 		work = filepath.Join(m.root, workDir, "quick")
 		if err := os.RemoveAll(work); err != nil {
 			return err
@@ -54,9 +50,9 @@ func (m *measurement) run(ctx context.Context) error {
 		}
 		results[p.name] = dir
 	}
-	fmt.Fprint(m.out, "\n", b.fullTable())
-	if m.quick {
-		fmt.Fprintln(m.out, "\nThis was a quick run, whose figures mean nothing. No page has changed.")
+	fmt.Fprint(m.Out, "\n", b.fullTable())
+	if m.Quick {
+		fmt.Fprintln(m.Out, "\nThis was a quick run, whose figures mean nothing. No page has changed.")
 		return nil
 	}
 	if err := m.keep(results); err != nil {
@@ -65,7 +61,7 @@ func (m *measurement) run(ctx context.Context) error {
 	if err := writePages(m.root); err != nil {
 		return err
 	}
-	fmt.Fprintf(m.out, "\nWrote %s, %s and %s. Check the README's first sentence, and commit them.\n", recordedDir,
+	fmt.Fprintf(m.Out, "\nWrote %s, %s and %s. Check the README's first sentence, and commit them.\n", recordedDir,
 		resultsPage, readme)
 	return nil
 }
@@ -80,12 +76,12 @@ func (m *measurement) measurePart(ctx context.Context, i int, dir string) (strin
 	label := fmt.Sprintf("== part %d of %d, %s:", i+1, len(parts), p.name)
 	switch {
 	case result != "":
-		fmt.Fprintln(m.out, label, "already measured")
+		fmt.Fprintln(m.Out, label, "already measured")
 		return result, nil
-	case m.quick:
-		fmt.Fprintln(m.out, label, "a quick run")
+	case m.Quick:
+		fmt.Fprintln(m.Out, label, "a quick run")
 	default:
-		fmt.Fprintf(m.out, "%s about %d minutes, of %d that are left\n", label, p.minutes, minutesOf(parts[i:]))
+		fmt.Fprintf(m.Out, "%s about %d minutes, of %d that are left\n", label, p.minutes, minutesOf(parts[i:]))
 	}
 	failure := m.experiment(ctx, m.arguments(p, dir))
 	result, err = findResult(dir)
@@ -129,11 +125,11 @@ func (p part) selection(quick bool) []string {
 
 // arguments returns all arguments of `dyno experiment` for a run that writes its result below dir.
 func (m *measurement) arguments(p part, dir string) []string {
-	args := append(p.selection(m.quick), "--results", dir, "--plain-progress")
-	if m.data != "" {
-		args = append(args, "--data", m.data)
+	args := append(p.selection(m.Quick), "--results", dir, "--plain-progress")
+	if m.Data != "" {
+		args = append(args, "--data", m.Data)
 	}
-	if !m.quick {
+	if !m.Quick {
 		args = append(args, "--record")
 	}
 	return args
@@ -141,8 +137,8 @@ func (m *measurement) arguments(p part, dir string) []string {
 
 // runDyno runs an experiment. If ctx is cancelled, it waits until the experiment has stopped its brokers.
 func (m *measurement) runDyno(ctx context.Context, args []string) error {
-	cmd := exec.CommandContext(ctx, m.dyno, append([]string{"experiment"}, args...)...)
-	cmd.Stdout, cmd.Stderr = m.out, os.Stderr
+	cmd := exec.CommandContext(ctx, m.Dyno, append([]string{"experiment"}, args...)...)
+	cmd.Stdout, cmd.Stderr = m.Out, m.Err
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
 	return cmd.Run()
 }
