@@ -52,6 +52,7 @@ type wait struct {
 	applied ids.LogIndex
 	seen    time.Time
 	late    bool          // two rounds have seen the same wait
+	paused  bool          // in the last round, the other replicas could not have done without the leader
 	stall   time.Duration // for how long the other replicas have been able to do without the leader
 }
 
@@ -120,10 +121,15 @@ func (s *Stalls) observe(g ledGroup, v *groupView, now time.Time) (length time.D
 		return 0, false
 	}
 	followers, majority := responsiveFollowers(g, v)
-	w.stall = s.extend(w.stall, now.Sub(w.seen), v.group, followers, majority)
+	stall := s.extend(w.stall, now.Sub(w.seen), v.group, followers, majority)
+	// A follower is silent for a moment while its route changes. One such round only pauses the stall.
+	w.paused = stall == 0 && !w.paused
+	if !w.paused {
+		w.stall = stall
+	}
 	w.seen, w.late = now, true
 	s.waits[v.group] = w
-	return w.stall, w.stall >= stallMax && !s.waitsInQueue(g, v, majority)
+	return stall, stall >= stallMax && !s.waitsInQueue(g, v, majority)
 }
 
 // observeMissedRound is observe for the groups of a worker that does not answer. Their members cannot be read, so any

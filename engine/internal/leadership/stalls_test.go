@@ -85,6 +85,10 @@ func TestWhenALeaderGivesUp(t *testing.T) {
 		"metadata, which no follower refuses": {func(g *stalledGroup, _ int) {
 			g.view.group, g.nodes[2].RefusesEntries = ids.MetadataGroup, true
 		}, 5},
+		"a follower that misses one round": {func(g *stalledGroup, s int) { g.nodes[2].Reached = s != 3 }, 6},
+		"a follower that misses two rounds": {func(g *stalledGroup, s int) {
+			g.nodes[2].Reached = s != 3 && s != 4
+		}, 9},
 		"a bridge in overload": {func(g *stalledGroup, _ int) {
 			g.loseLarge()
 			g.nodes[2].Via = 4
