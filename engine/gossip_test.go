@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -287,53 +288,28 @@ func (c *testCluster) page(id ids.NodeID, path string) string {
 	return body
 }
 
-// TestGossipHint checks that followers forget their leader when gossip declares it dead. If the leader is in fact
-// alive, the followers find it again, and it is not fenced.
-func TestGossipHint(t *testing.T) {
+// Gossip is not relayed around broken links, so it can declare a node dead that the other nodes still hear.
+func TestGossipMovesNoLeader(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		forgot := make(chan ids.NodeID, 1000)
+		var changes atomic.Int64
 		c := newTestCluster(t, 3, func(cfg *Config) {
-			self := cfg.RaftAddr
 			cfg.Listener = listenerFunc(func(e events.Event) {
-				if e, ok := e.(events.LeaderChanged); ok && e.Group == ids.MetadataGroup && e.Leader == 0 {
-					at := slices.IndexFunc(cfg.Peers, func(p Peer) bool { return p.Raft == self })
-					forgot <- cfg.Peers[at].Node
+				if _, ok := e.(events.LeaderChanged); ok {
+					changes.Add(1)
 				}
 			})
 		})
-		hint := func(n *Node, state gossip.State) {
-			n.peers.MemberChanged(gossip.Member{Info: gossip.Info{Node: n.meta.Controller()}, State: state})
+		pass(time.Second)
+		before := changes.Load()
+		leader := gossip.Info{Node: c.nodes[0].meta.Controller()}
+		for _, n := range c.nodes {
+			n.peers.MemberChanged(gossip.Member{Info: leader, State: gossip.Dead})
 		}
-		follower := func() *Node {
-			until(t, "there is a leader", func() bool { return c.nodes[0].meta.Controller() != 0 })
-			return c.nodes[c.nodes[0].meta.Controller()%3]
-		}
-		// A concurrent heartbeat from the leader can cancel the hint before it is observed, so the hint is retried.
-		forgetsAfter := func(state gossip.State, tries int) bool {
-			for range tries {
-				n := follower()
-				for len(forgot) > 0 {
-					<-forgot
-				}
-				hint(n, state)
-				select {
-				case at := <-forgot:
-					if at == n.ID() {
-						return true
-					}
-				case <-time.After(100 * time.Millisecond):
-				}
-			}
-			return false
-		}
-		if forgetsAfter(gossip.Suspect, 3) || forgetsAfter(gossip.Left, 3) {
-			t.Error("a follower forgot a leader that is suspect or has left")
-		}
-		if !forgetsAfter(gossip.Dead, 50) {
-			t.Error("a follower did not forget a dead leader")
+		pass(time.Second)
+		if before == 0 || changes.Load() != before {
+			t.Errorf("%d changes of a leader before the false alarm, and %d after it", before, changes.Load()-before)
 		}
 		for _, n := range c.nodes {
-			until(t, "the leader is known again", func() bool { return n.meta.Controller() != 0 })
 			for _, b := range n.ClusterStatus().Brokers {
 				if b.State != "serving" {
 					t.Errorf("node %d is %s: gossip fenced it", b.Node, b.State)

@@ -6,7 +6,7 @@
 //
 // # Invariants
 //
-//   - Gossip decides nothing. It supplies addresses, tells Raft that a node seems dead, and is shown by GET /cluster.
+//   - Gossip decides nothing. It supplies addresses, and is shown by GET /cluster.
 //     Fencing, membership and leadership are decided by package health, by the metadata and by Raft.
 //   - An address may be wrong or outdated, so each connection begins with a greeting in both directions (greeting.go).
 //     It is closed unless both ends belong to one cluster and the dialled node has answered (gate.go). The next attempt

@@ -5,7 +5,6 @@ import (
 
 	"dyno/engine/events"
 	"dyno/engine/gossip"
-	"dyno/engine/ids"
 )
 
 // startGossip begins to exchange addresses and state with the other nodes.
@@ -42,15 +41,10 @@ func (p *Peers) seeds() []gossip.Seed {
 	return out
 }
 
-// OnNodeDown sets the function that is called when gossip declares a node dead.
-func (p *Peers) OnNodeDown(f func(ids.NodeID)) { p.nodeDown.Store(&f) }
-
-// MemberChanged handles a change of another node's state in gossip.
+// MemberChanged reports a change of another node's state in gossip. Raft is not told: it notices a silent node sooner,
+// and it hears nodes through relays that gossip does not use.
 func (p *Peers) MemberChanged(m gossip.Member) {
 	p.cfg.Events.Event(events.MemberChanged{Node: m.Node, State: string(m.State), Peer: m.Peer})
-	if f := p.nodeDown.Load(); f != nil && m.State == gossip.Dead {
-		(*f)(m.Node)
-	}
 }
 
 // ReportLoad sets the function that measures the node's load for gossip. Until it is set, gossip publishes a load of 0.

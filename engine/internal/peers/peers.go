@@ -80,7 +80,6 @@ type Peers struct {
 	rpc      *grpc.Server
 	stats    func() tcp.Stats
 	serving  sync.WaitGroup // waits for the accept loop of the gRPC server
-	nodeDown atomic.Pointer[func(ids.NodeID)]
 	load     atomic.Pointer[func() gossip.Load]
 }
 
