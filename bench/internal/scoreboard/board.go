@@ -1,6 +1,7 @@
 package scoreboard
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 
@@ -119,10 +120,19 @@ func readRow(f figure, run *record.Run) (r row, err error) {
 
 func valuesOf(run *record.Run, name, measure string) ([]float64, error) {
 	arm := run.Arm(name)
-	if arm == nil || len(arm.Values(measure)) == 0 {
-		return nil, fmt.Errorf("%s has no valid measurement of %s", name, measure)
+	if arm == nil {
+		return nil, fmt.Errorf("%s was not measured", name)
 	}
-	return arm.Values(measure), nil
+	if values := arm.Values(measure); len(values) > 0 {
+		return values, nil
+	}
+	text := fmt.Sprintf("%s has no valid measurement of %s", name, measure)
+	for _, rep := range arm.Repetitions {
+		if rep.Problem != "" {
+			return nil, fmt.Errorf("%s: %s", text, rep.Problem)
+		}
+	}
+	return nil, errors.New(text)
 }
 
 // advantage converts a ratio to the factor by which dyno is better than its rival.

@@ -167,8 +167,9 @@ func TestUnfitResultsChangeNoPage(t *testing.T) {
 			rep := &r.Arm("kill/dyno").Repetitions[0]
 			rep.Status, rep.Problem = record.Failed, "lost"
 		},
-		"kill/kafka has no valid measurement of outage": func(r *record.Run) {
-			delete(r.Arm("kill/kafka").Repetitions[0].Values, "outage")
+		"kill/kafka has no valid measurement of outage: no jar": func(r *record.Run) {
+			rep := &r.Arm("kill/kafka").Repetitions[0]
+			rep.Status, rep.Problem = record.Invalid, "no jar"
 		},
 	} {
 		l := newFakeLab(t)
