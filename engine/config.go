@@ -175,7 +175,8 @@ type DiskConfig struct {
 	OpsPerSecond   int64 // needs BytesPerSecond
 }
 
-// GossipConfig sets how often nodes probe each other, and thus how soon they detect a failure; see package gossip.
+// GossipConfig sets how often nodes probe each other, and thus how soon gossip suspects a node. Raft's elections do not
+// depend on these settings; see package gossip.
 type GossipConfig struct {
 	ProbeInterval time.Duration // time between two probes; default 1 s, or 3 s with TimeoutsWAN
 	NewsInterval  time.Duration // time between two rounds of gossiping updates; default 500 ms

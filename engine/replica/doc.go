@@ -47,8 +47,8 @@
 //
 //   - A leader serves reads locally only while a majority has promised not to vote for another candidate. See lease.go.
 //
-//   - Failure detection is only a hint. A closed connection, an unresponsive node or gossip makes a follower campaign
-//     earlier (PeerDown). Voters that still hear from the leader reject the pre-vote, so a wrong hint is harmless.
+//   - Failure detection is only a hint. A closed connection or an unresponsive node makes a follower campaign earlier
+//     (PeerDown). Voters that still hear from the leader reject the pre-vote, so a wrong hint is harmless.
 //
 // # Leases are off by default
 //

@@ -52,7 +52,7 @@ type wait struct {
 	applied ids.LogIndex
 	seen    time.Time
 	late    bool          // two rounds have seen the same wait
-	paused  bool          // in the last round, the other replicas could not have done without the leader
+	paused  bool          // the last round kept the stall, although the other replicas needed the leader
 	stall   time.Duration // for how long the other replicas have been able to do without the leader
 }
 
