@@ -22,7 +22,7 @@ var sizes = map[string][3]int{
 	"partitions": {9, 4, 6}, "raft-version": {8, 8, 3}, "recovery": {4, 4, 6}, "replication": {14, 12, 7},
 	"rwlock": {140, 11, 4}, "transport": {10, 10, 6},
 	"security": {8, 8, 14}, "sustained": {36, 36, 37}, "compaction": {5, 5, 5}, "transactions": {3, 3, 3},
-	"disk": {54, 26, 42}, "faults": {20, 20, 22}, "floor": {6, 6, 5}, "age": {2, 2, 5},
+	"disk": {54, 26, 42}, "faults": {20, 20, 22}, "floor": {8, 8, 6}, "age": {2, 2, 5},
 }
 
 // wantTargets lists the targets of the cluster experiments.
@@ -63,6 +63,7 @@ floor: broker_cpu of light/dyno <= 2 of light/floor
 floor: switches of light/dyno <= 18
 floor: response_p50 of light/dyno <= 1.5 of light/floor
 floor: response_p99 of medium/dyno <= 3 of medium/floor
+floor: response_p99 of half/dyno <= 3 of half/floor
 floor: throughput of full/dyno >= 0.8 of full/floor
 groups: join of join/classic <= 5e+09 always
 groups: join of join/consumer <= 1.2e+10 always

@@ -20,8 +20,9 @@ var parts = []part{
 	{name: "retention", experiment: "sustained", only: "producers,restart/4GB", minutes: 10,
 		setting: "Three brokers with retention and segments of 4 MiB, each of which Kafka syncs when it is full. " +
 			"The restart is that of one broker with a cold page cache."},
-	{name: "floor", experiment: "floor", fullFlags: []string{"--repetitions", "6"}, minutes: 8,
-		setting: "The floor is the simplest program that syncs three copies of each batch."},
+	{name: "floor", experiment: "floor", only: "light,half,full", minutes: 8,
+		fullFlags: []string{"--repetitions", "6"},
+		setting:   "The floor is the simplest program that syncs three copies of each batch."},
 	{name: "disk", experiment: "disk", flags: []string{"--disk", "20MB/s,3000iops,queue"}, minutes: 7,
 		only:    "ingest-1/dyno-75,ingest-1/kafka-75,cold-1/dyno-unsorted-1-in-10,cold-1/kafka-1-in-10",
 		setting: "One broker on an emulated disk with 20 MB/s. The cold read follows the write at once."},
@@ -87,6 +88,7 @@ var figures = []figure{
 	headline(besideKafka("produce", "50 keyed producers, with retention: rate", "retention", "producers",
 		"throughput")),
 	besideFloor("produce", "saturation: rate", "full", "throughput"),
+	besideFloor("produce", "half of dyno's saturation rate: p99", "half", "response_p99"),
 	besideKafka("produce", "5,000 keyed records/s: end-to-end p99", "everyday", "end-to-end", "e2e_p99"),
 
 	besideKafka("consume", "a backlog from the disk: rate", "everyday", "cold-backlog", "drain_rate"),
@@ -113,7 +115,6 @@ var figures = []figure{
 	{area: "restart", title: "a broker with 4 GB restarts: time until it serves", part: "retention",
 		measure: "restart", dyno: "restart/4GB"},
 
-	besideKafka("age", "mixed load: memory of the largest broker", "age", "mixed", "largest_rss"),
 	besideKafka("age", "mixed load: memory in the last third, divided by the middle third", "age", "mixed",
 		"largest_rss_growth"),
 }
