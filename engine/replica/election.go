@@ -33,27 +33,9 @@ type electionRetry struct {
 }
 
 const (
-	electionRetries = 4
-	// electionRetryTicks is the time between two campaigns. The voters begin 5 ticks apart, so a voter's retries fall
-	// midway between the campaigns of the next voter, and do not split the vote.
-	electionRetryTicks = 10
+	electionRetries    = 4
+	electionRetryTicks = 6 // ticks between two campaigns
 )
-
-// suspect is a leader that was reported down. Its last messages can arrive after the report, because they use another
-// connection or wait in a queue, and Raft then follows that leader again. For one election timeout, a missed heartbeat
-// therefore repeats the report.
-type suspect struct {
-	peer   ids.ReplicaID
-	delay  int // the ticks that PeerDown was given
-	left   int // ticks until the suspicion ends; 0 if there is none
-	silent int // ticks since the peer's last message
-}
-
-func (s *suspect) heard(from ids.ReplicaID) {
-	if from == s.peer {
-		s.silent = 0
-	}
-}
 
 // PeerDown reports that the given peer's process appears to have died. If that peer is the leader, this replica
 // campaigns after the given number of ticks, which must be at least 1.
@@ -65,21 +47,6 @@ func (r *Replica) PeerDown(peer ids.ReplicaID, ticks int) {
 	r.Wake()
 	r.fail(r.guard(func() error { return r.node.ForgetLeader() }))
 	r.electionRetry = electionRetry{in: ticks, left: electionRetries}
-	r.suspect = suspect{peer: peer, delay: ticks, left: r.cfg.ElectionTicks}
-}
-
-// tickSuspect counts one tick, and repeats PeerDown if the suspect has missed a heartbeat.
-func (r *Replica) tickSuspect() {
-	s := &r.suspect
-	if s.left == 0 {
-		return
-	}
-	s.left--
-	s.silent++
-	if s.silent > r.cfg.HeartbeatTicks+1 {
-		r.observe()
-		r.PeerDown(s.peer, s.delay) // has no effect unless this replica follows the peer again
-	}
 }
 
 // tickElectionRetry counts one tick, and starts an election if the campaign scheduled by PeerDown is due.

@@ -128,40 +128,6 @@ func TestPeerDown(t *testing.T) {
 	s.check()
 }
 
-// The last append of a dead leader can arrive after the report that the leader is down.
-func TestPeerDownBeforeLastAppend(t *testing.T) {
-	s := newSim(t, 11, 3)
-	s.settle(60)
-	old := s.leader()
-	followers := []*simNode{s.nodes[old.id%3], s.nodes[(old.id+1)%3]}
-	old.propose(1) // the appends stay in the network
-	for rank, n := range followers {
-		n.rep.PeerDown(ids.ReplicaID(old.id), 1+5*rank)
-		n.process()
-	}
-	s.round()
-	s.net.Isolate(old.id)
-	old.down = true
-	for _, n := range followers {
-		if n.rep.Role().Leader != ids.ReplicaID(old.id) {
-			t.Fatalf("node %d did not get the late append", n.id)
-		}
-	}
-	for range 9 { // the election timeout is at least 10 ticks
-		for _, n := range followers {
-			n.rep.Tick()
-			n.process()
-			for len(n.disk) > 0 {
-				n.sync()
-			}
-			s.round()
-		}
-	}
-	if s.leader() == nil {
-		t.Fatal("no replica leads 9 ticks after the last append")
-	}
-}
-
 func TestFollowerReads(t *testing.T) {
 	s := newSim(t, 5, 3)
 	s.settle(60)

@@ -79,7 +79,6 @@ type Replica struct {
 	readWake       bool                    // the idle leader resumed its ticks only to serve reads
 	idle           int                     // ticks since this leader last had work
 	electionRetry  electionRetry           // schedules campaigns after PeerDown
-	suspect        suspect                 // the leader that PeerDown reported
 	unconfirmed    []*unconfirmedRejection // rejections waiting until a majority confirms the leader
 	removalNotices []uint64                // candidates to tell that this replica's removal is committed
 	incoming       *pendingSnapshot        // snapshot being installed; the replica is paused meanwhile
@@ -220,7 +219,6 @@ func (r *Replica) Tick() (due bool) {
 		r.fail(r.guard(func() error { r.node.Tick(); return nil }))
 	}
 	r.tickElectionRetry()
-	r.tickSuspect()
 	r.tickQuiet()
 	r.reads.tick(2 * r.cfg.HeartbeatTicks)
 	if r.err != nil || r.goingQuiet || r.onlyMember() {
@@ -238,7 +236,6 @@ func (r *Replica) Step(m *raftpb.Message) {
 		return
 	}
 	r.lastAck.received(m)
-	r.suspect.heard(ids.ReplicaID(m.From))
 	if !isCommittedNotice(m) {
 		r.adoptVisibleIndex(m)
 	}
