@@ -240,6 +240,18 @@ func armAt(t *testing.T, e lab.Experiment, arm string) int {
 
 // The seed shuffles the configurations within each round of repetitions, so that machine drift affects them equally.
 // Cells that other cells depend on run first.
+// The configurations that run first are compared with each other too, so neither may always come first.
+func TestOrderShufflesTheFirstArms(t *testing.T) {
+	e := Plan("floor", lab.ExperimentConfig{})
+	began := map[string]bool{}
+	for seed := range uint64(16) {
+		began[e.Cells[e.Order(seed)[0].Cell].Arm] = true
+	}
+	if len(began) != 2 || !began["full/dyno"] || !began["full/floor"] {
+		t.Errorf("the runs began with %v, want both systems at full load", began)
+	}
+}
+
 func TestOrderInterleavesComparedArms(t *testing.T) {
 	for _, name := range Experiments() {
 		e := Plan(name, lab.ExperimentConfig{Seed: 7})

@@ -13,12 +13,20 @@ type Turn struct {
 	Name   string // shown in progress output
 }
 
-// Order returns all repetitions in execution order. Configurations with First set run first. The other configurations
-// run in rounds, with one repetition of each configuration per round. A block is a group of configurations that are
+// The streams of random numbers that order the configurations with and without Cell.First.
+const firstStream, otherStream = 1, 0x64796e6f
+
+// Order returns all repetitions in execution order. Configurations with First set run before the others. Both kinds run
+// in rounds, with one repetition of each configuration per round. A block is a group of configurations that are
 // compared with each other. Each round shuffles the blocks, and the configurations within each block. The
 // configurations of a block stay adjacent, so that machine drift affects them equally.
-func (e *Experiment) Order(seed uint64) (turns []Turn) {
-	r := rand.New(rand.NewPCG(seed, 0x64796e6f))
+func (e *Experiment) Order(seed uint64) []Turn {
+	return append(e.rounds(true, seed, firstStream), e.rounds(false, seed, otherStream)...)
+}
+
+// rounds returns the repetitions of the configurations whose First has the given value.
+func (e *Experiment) rounds(first bool, seed, stream uint64) (turns []Turn) {
+	r := rand.New(rand.NewPCG(seed, stream))
 	var blocks [][]int
 	at := map[string]int{}
 	most := 0
@@ -32,22 +40,15 @@ func (e *Experiment) Order(seed uint64) (turns []Turn) {
 		blocks[b] = append(blocks[b], i)
 		most = max(most, c.Repetitions)
 	}
-	add := func(i, n int, first bool) {
-		if c := &e.Cells[i]; c.First == first && n <= c.Repetitions {
-			turns = append(turns, Turn{i, n, seed + uint64(n) - 1, fmt.Sprintf("%s, repetition %d", c.Arm, n)})
-		}
-	}
-	for n := 1; n <= most; n++ {
-		for i := range e.Cells {
-			add(i, n, true)
-		}
-	}
 	for n := 1; n <= most; n++ {
 		r.Shuffle(len(blocks), func(i, j int) { blocks[i], blocks[j] = blocks[j], blocks[i] })
 		for _, block := range blocks {
 			r.Shuffle(len(block), func(i, j int) { block[i], block[j] = block[j], block[i] })
 			for _, i := range block {
-				add(i, n, false)
+				if c := &e.Cells[i]; c.First == first && n <= c.Repetitions {
+					name := fmt.Sprintf("%s, repetition %d", c.Arm, n)
+					turns = append(turns, Turn{i, n, seed + uint64(n) - 1, name})
+				}
 			}
 		}
 	}
