@@ -75,8 +75,8 @@ func buildLatency(cfg lab.ExperimentConfig) lab.Experiment {
 		if share == 50 {
 			reps = p.Headline()
 		}
-		offerShare(p.Dyno(shareName("dyno", share), block, s, reps, nil), probeName("dyno"), share)
-		offerShare(p.Nats(shareName("nats", share), block, scenario.NatsAlways, s, reps), probeName("nats"), share)
+		offerShare(p.Dyno(shareName("dyno", share), block, s, reps, nil), "dyno", share)
+		offerShare(p.Nats(shareName("nats", share), block, scenario.NatsAlways, s, reps), "nats", share)
 	}
 	planKnee(p, s)
 	if !cfg.Quick {
@@ -89,9 +89,15 @@ func buildLatency(cfg lab.ExperimentConfig) lab.Experiment {
 func probeName(system string) string            { return system + "/probe" }
 func shareName(system string, share int) string { return fmt.Sprintf("%s/%d", system, share) }
 
-// offerShare sets a configuration's rate to a percentage of the throughput of the configuration named reference.
+// offerShare sets a configuration's rate to a percentage of the maximum throughput that was measured for its system.
+func offerShare(c *lab.Cell, system string, share int) {
+	offerShareOf(c, probeName(system), share)
+	c.Params[conclusion.ParamShare], c.Params["load"] = strconv.Itoa(share), "share-of-maximum"
+}
+
+// offerShareOf sets a configuration's rate to a percentage of the throughput of the configuration named reference.
 // Overload is an expected outcome for such a configuration, so overload does not invalidate the measurement.
-func offerShare(c *lab.Cell, reference string, share int) {
+func offerShareOf(c *lab.Cell, reference string, share int) {
 	measure := c.Measure
 	c.Measure = func(ctx context.Context, b *lab.CellEnv) error {
 		most, ok := b.Earlier(reference, "throughput")
@@ -103,7 +109,6 @@ func offerShare(c *lab.Cell, reference string, share int) {
 		b.Overload, b.Offer = true, math.Round(most*float64(share)/100)
 		return measure(ctx, b)
 	}
-	c.Params[conclusion.ParamShare], c.Params["load"] = strconv.Itoa(share), "share-of-maximum"
 }
 
 // planKnee adds the search for the highest rate that meets the SLO. Each repetition is one complete search.

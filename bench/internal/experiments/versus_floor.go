@@ -58,7 +58,8 @@ func buildFloor(cfg lab.ExperimentConfig) lab.Experiment {
 				Params: params, NeedsDyno: system == "dyno", Measure: measure})
 			c.First = load.name == "full"
 			if load.share > 0 {
-				offerShare(c, floorFullDyno, load.share)
+				offerShareOf(c, floorFullDyno, load.share)
+				c.Params["load"] = "share-of-dyno"
 			}
 		}
 		add("dyno", func(ctx context.Context, b *lab.CellEnv) error {
