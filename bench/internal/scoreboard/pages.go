@@ -123,8 +123,9 @@ func (b *board) resultsPage() string {
 		link := fmt.Sprintf("[%s](scoreboard/%[1]s/%s)", p.name, record.RunFile)
 		page += tableRow(link, p.setting, "`"+strings.Join(p.selection(false), " ")+"`")
 	}
-	return page + paragraph("The other directories here answer questions of design, on other commits. "+
-		"[The manual](../docs/experiments.md) describes those experiments.")
+	return page + paragraph("The other directories here are runs on other commits. The pages of the "+
+		"[experiments](../docs/experiments.md), their [scenarios](../docs/scenarios.md), "+
+		"[disks](../docs/limited-disks.md) and [faults](../docs/faults.md) have their answers and missed targets.")
 }
 
 func (b *board) fullTable() string {
