@@ -79,7 +79,7 @@ func headline(f figure) figure {
 	return f
 }
 
-// figures include the loads with which dyno does worst.
+// figures include the loads with which dyno does worst. The README's first sentence quotes the first figure.
 var figures = []figure{
 	headline(besideKafka("produce", "Kafka's producer benchmark, 1 KiB: rate", "everyday", "default-producer",
 		"throughput")),

@@ -61,8 +61,7 @@ func (m *measurement) run(ctx context.Context) error {
 	if err := writePages(m.root); err != nil {
 		return err
 	}
-	fmt.Fprintf(m.Out, "\nWrote %s, %s and %s. Check the README's first sentence, and commit them.\n", recordedDir,
-		resultsPage, readme)
+	fmt.Fprintf(m.Out, "\nWrote %s, %s and %s. Review and commit them.\n", recordedDir, resultsPage, readme)
 	return nil
 }
 

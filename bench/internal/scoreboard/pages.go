@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -26,6 +27,9 @@ const (
 	generated     = "<!-- generated from results/scoreboard: make scoreboard ARGS=--pages -->"
 	columns       = 120
 )
+
+// readmeClaim matches the figure in the README's first sentence, which is the ratio of figures[0].
+var readmeClaim = regexp.MustCompile(`\*\*[0-9.]+ times `)
 
 // writePages generates the pages from the recorded scoreboard.
 func writePages(root string) error {
@@ -61,6 +65,11 @@ func renderPages(root string) (map[string]string, error) {
 		return nil, fmt.Errorf("%s has no section %q that is followed by another section", readme,
 			strings.TrimSpace(readmeHeading))
 	}
+	claim := readmeClaim.FindString(before)
+	if claim == "" {
+		return nil, fmt.Errorf("the introduction of %s has no figure that matches %s", readme, readmeClaim)
+	}
+	before = strings.Replace(before, claim, fmt.Sprintf("**%.1f times ", stats.Median(b.rows[0].ratios)), 1)
 	return map[string]string{
 		readme:      before + readmeHeading + b.readmeSection() + "\n## " + after,
 		resultsPage: b.resultsPage(),

@@ -16,7 +16,7 @@ import (
 	"dyno/bench/record"
 )
 
-const testReadme = "# dyno\n" + readmeHeading + "\nstale\n\n## Limits\n\nkept\n"
+const testReadme = "# dyno has **9.9 times the rate**\n" + readmeHeading + "\nstale\n\n## Limits\n\nkept\n"
 
 // fakeLab stands in for `dyno experiment`. It plans the real experiment, and gives dyno's configurations the value 6
 // and all other configurations the value 3 for each quantity.
@@ -111,7 +111,7 @@ func TestPagesShowWinsLossesAndTargets(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, wanted := range map[string][]string{
-		readme: {"# dyno\n", "\n## Limits\n\nkept\n",
+		readme: {"# dyno has **2.0 times the rate**\n", "\n## Limits\n\nkept\n",
 			"| Kafka's producer benchmark, 1 KiB: rate | 6 records/s | 3 records/s | 2 | 1 in `everyday` |",
 			"- `retention`: Three brokers with retention and segments of 4 MiB",
 			"| **200 records/s: bytes written per byte and replica** | 6 | 3 | **2** |"},
