@@ -16,7 +16,7 @@ type Turn struct {
 // The streams of random numbers that order the configurations with and without Cell.First.
 const firstStream, otherStream = 1, 0x64796e6f
 
-// Order returns all repetitions in execution order. Configurations with First set run before the others. Both kinds run
+// Order returns all repetitions in execution order. Configurations with First set run first. All configurations run
 // in rounds, with one repetition of each configuration per round. A block is a group of configurations that are
 // compared with each other. Each round shuffles the blocks, and the configurations within each block. The
 // configurations of a block stay adjacent, so that machine drift affects them equally.
