@@ -54,33 +54,38 @@ func TestFetchBudget(t *testing.T) {
 }
 
 // TestFetchBudgetPolls checks that long polls without data reserve nothing, so there can be more polls than the budget
-// allows responses. It also checks that an oversized batch counts with its real size and is released when its client
-// disconnects.
+// allows responses. It also checks that an oversized batch counts with its real size, makes the other polls wait, and
+// is released when its client disconnects.
 func TestFetchBudgetPolls(t *testing.T) {
 	inTime(t, Config{FetchBrokerBytesMax: 1000}, func(t *testing.T, s *Server, n *fakeNode, dial func() net.Conn) {
-		topic := n.add("t", 1)
+		// Each poll has its own partition, so that the polls wake up one at a time. The excess of a batch is charged
+		// only after the read, so polls that wake up together may each read the batch.
+		topic := n.add("t", 5)
 		var all []*raw
-		req := fetchFrom(12, topic, 0, 0)
-		req.MaxWaitMillis, req.MaxBytes = 10_000, 900
-		for range 5 {
+		for i := range topic.parts {
+			req := fetchFrom(12, topic, int32(i), 0)
+			req.MaxWaitMillis, req.MaxBytes = 10_000, 900
 			c := dialled(t, dial())
 			c.send(req)
 			all = append(all, c)
+			synctest.Wait()
 		}
-		synctest.Wait()
 		if got := s.Snapshot(); got.FetchBytesInFlight != 0 {
 			t.Fatalf("%d bytes are reserved by polls", got.FetchBytesInFlight)
 		}
-		p := topic.parts[0]
-		p.mu.Lock()
-		a := &partition.Append{Batch: partition.BatchInfo{ProducerID: -1, Records: 1}}
-		a.Data = batch(1, 5000, -1, -1, -1)
-		_ = p.admit(a)
-		p.commit()
-		p.mu.Unlock()
-		synctest.Wait()
-		if got := s.Snapshot().FetchBytesInFlight; got != int64(len(a.Data)) {
-			t.Errorf("%d bytes are reserved for a batch of %d", got, len(a.Data))
+		for i, p := range topic.parts {
+			p.mu.Lock()
+			a := &partition.Append{Batch: partition.BatchInfo{ProducerID: -1, Records: 1}}
+			a.Data = batch(1, 5000, -1, -1, -1)
+			_ = p.admit(a)
+			p.commit()
+			p.mu.Unlock()
+			synctest.Wait()
+			got := s.Snapshot()
+			if got.FetchBytesInFlight != int64(len(a.Data)) || got.FetchBytesLimitWaits != int64(i) {
+				t.Errorf("after %d batches of %d bytes, %d bytes are reserved and %d polls wait", i+1, len(a.Data),
+					got.FetchBytesInFlight, got.FetchBytesLimitWaits)
+			}
 		}
 		for _, c := range all {
 			_ = c.nc.Close()
