@@ -16,10 +16,9 @@ var parts = []part{
 	{name: "everyday", experiment: "sustained", minutes: 38,
 		only:      "default-producer,end-to-end,cold-backlog,four-consumers,low-rate",
 		fullFlags: []string{"--duration", "30s"},
-		setting:   "Three brokers on a fast disk, past dyno's WAL budget and without retention, for 30 s."},
+		setting:   "Three brokers on a fast disk, without retention, for 30 s after dyno has filled a WAL of 512 MiB."},
 	{name: "retention", experiment: "sustained", only: "producers,restart/4GB", minutes: 10,
-		setting: "Three brokers with retention and segments of 4 MiB, each of which Kafka syncs when it is full. " +
-			"The restart is that of one broker with a cold page cache."},
+		setting: "Three brokers with retention and segments of 4 MiB, each of which Kafka syncs when it is full."},
 	{name: "floor", experiment: "floor", only: "light,half,full", minutes: 8,
 		fullFlags: []string{"--repetitions", "6"},
 		setting:   "The floor is the simplest program that syncs three copies of each batch."},
@@ -29,12 +28,17 @@ var parts = []part{
 	{name: "faults", experiment: "faults", only: "kill,freeze", minutes: 14,
 		setting: "Three brokers on emulated cloud disks. Kafka's outage is mostly its default session timeout."},
 	{name: "age", experiment: "age", fullFlags: []string{"--duration", "10m"}, minutes: 23,
-		setting: "Ten minutes of mixed load with restarts. dyno's nodes have 512 MiB, and Kafka's have no limit."},
+		setting: "Ten minutes of mixed load with restarts. dyno's nodes have 512 MiB, and Kafka's a heap of 1 GiB."},
 }
 
 const (
 	minutesMax = 120
 	figuresMax = 20
+)
+
+const (
+	rateMeasure    = "throughput"
+	writtenMeasure = "write_amplification" // bytes written per byte and replica
 )
 
 // rival is the system that a figure compares dyno with.
@@ -82,23 +86,23 @@ func headline(f figure) figure {
 // figures include the loads with which dyno does worst. The README's first sentence quotes the first figure.
 var figures = []figure{
 	headline(besideKafka("produce", "Kafka's producer benchmark, 1 KiB: rate", "everyday", "default-producer",
-		"throughput")),
+		rateMeasure)),
 	besideKafka("produce", "Kafka's producer benchmark: memory of the brokers", "everyday", "default-producer",
 		"broker_rss"),
 	headline(besideKafka("produce", "50 keyed producers, with retention: rate", "retention", "producers",
-		"throughput")),
-	besideFloor("produce", "saturation: rate", "full", "throughput"),
+		rateMeasure)),
+	besideFloor("produce", "saturation: rate", "full", rateMeasure),
 	besideFloor("produce", "half of dyno's saturation rate: p99", "half", "response_p99"),
 	besideKafka("produce", "5,000 keyed records/s: end-to-end p99", "everyday", "end-to-end", "e2e_p99"),
 
 	besideKafka("consume", "a backlog from the disk: rate", "everyday", "cold-backlog", "drain_rate"),
 	headline(besideKafka("consume", "four consumers of a cached backlog: rate", "everyday", "four-consumers",
-		"throughput")),
+		rateMeasure)),
 
 	headline(besideKafka("light load", "200 records/s: p99", "everyday", "low-rate", "response_p99")),
 	besideKafka("light load", "200 records/s: CPU of the brokers", "everyday", "low-rate", "broker_cores"),
 	headline(besideKafka("light load", "200 records/s: bytes written per byte and replica", "everyday", "low-rate",
-		"write_amplification")),
+		writtenMeasure)),
 	besideFloor("light load", "500 records/s: CPU time per record", "light", "broker_cpu"),
 
 	headline(onSlowDisk("15 MB/s on a disk of 20 MB/s: p99", "response_p99", "ingest-1/dyno-75",
@@ -112,7 +116,7 @@ var figures = []figure{
 	besideKafka("faults", "a leader freezes: outage, with a request timeout of 2 s", "faults", "freeze", "outage"),
 
 	besideKafka("restart", "a killed broker restarts: time until it is in sync", "faults", "kill", "recovery"),
-	{area: "restart", title: "a broker with 4 GB restarts: time until it serves", part: "retention",
+	{area: "restart", title: "a lone broker restarts with 4 GB, uncached: time until it serves", part: "retention",
 		measure: "restart", dyno: "restart/4GB"},
 
 	besideKafka("age", "mixed load: memory in the last third, divided by the middle third", "age", "mixed",

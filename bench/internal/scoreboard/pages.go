@@ -28,8 +28,8 @@ const (
 	columns       = 120
 )
 
-// readmeClaim matches the figure in the README's first sentence, which is the ratio of figures[0].
-var readmeClaim = regexp.MustCompile(`\*\*[0-9.]+ times `)
+// readmeClaim matches the figure in the README's first sentence, which is the range of the ratios of figures[0].
+var readmeClaim = regexp.MustCompile(`\*\*[0-9.]+ to [0-9.]+ times `)
 
 // writePages generates the pages from the recorded scoreboard.
 func writePages(root string) error {
@@ -69,7 +69,9 @@ func renderPages(root string) (map[string]string, error) {
 	if claim == "" {
 		return nil, fmt.Errorf("the introduction of %s has no figure that matches %s", readme, readmeClaim)
 	}
-	before = strings.Replace(before, claim, fmt.Sprintf("**%.1f times ", stats.Median(b.rows[0].ratios)), 1)
+	ratios := b.rows[0].ratios
+	measured := fmt.Sprintf("**%.1f to %.1f times ", slices.Min(ratios), slices.Max(ratios))
+	before = strings.Replace(before, claim, measured, 1)
 	return map[string]string{
 		readme:      before + readmeHeading + b.readmeSection() + "\n## " + after,
 		resultsPage: b.resultsPage(),
@@ -125,8 +127,8 @@ func (b *board) resultsPage() string {
 		"targets need a confidence interval.")
 	page += "\n" + b.fullTable()
 	page += "\n## The runs\n"
-	page += paragraph("`make scoreboard` repeats all runs. The data of a run lists its settings " +
-		"and its warnings, and `make report DIR=results/scoreboard/NAME` draws its report.")
+	page += paragraph("`make report DIR=results/scoreboard/NAME` draws the report of a run, with its settings and " +
+		"its warnings. `make scoreboard` repeats all runs.")
 	page += "\n| run | setting | `dyno experiment` |\n|---|---|---|\n"
 	for _, p := range parts {
 		link := fmt.Sprintf("[%s](scoreboard/%[1]s/%s)", p.name, record.RunFile)
@@ -183,7 +185,31 @@ func (r row) boldIfLost(text string) string {
 	return text
 }
 
-func (r row) runs() string { return fmt.Sprintf("%d in `%s`", len(r.dynoValues), r.part) }
+// runs says how often the figure was measured. For a rate, it adds what makes the comparison less fair.
+func (r row) runs() string {
+	text := fmt.Sprintf("%d in `%s`", len(r.dynoValues), r.part)
+	if r.measure == rateMeasure {
+		text += r.caveats("dyno", r.dyno) + r.caveats(string(r.rival), r.other)
+	}
+	return text
+}
+
+// caveats returns the warnings about the rate of one configuration, each after a semicolon.
+func (r row) caveats(system, configuration string) (text string) {
+	arm := r.run.Arm(configuration)
+	if arm == nil {
+		return ""
+	}
+	notLevel := slices.DeleteFunc(arm.Values(conclusion.ValueSteady), func(steady float64) bool { return steady != 0 })
+	if len(notLevel) > 0 {
+		text += fmt.Sprintf("; %s's rate was not level in %d", system, len(notLevel))
+	}
+	if written := arm.Values(writtenMeasure); len(written) > 0 && stats.Median(written) < 1 {
+		text += fmt.Sprintf("; %s's followers lagged, and it wrote only %s bytes per byte and replica", system,
+			draw.Short(stats.Median(written)))
+	}
+	return text
+}
 
 func (r row) medianRatio() string {
 	if len(r.ratios) == 0 {

@@ -16,7 +16,7 @@ import (
 	"dyno/bench/record"
 )
 
-const testReadme = "# dyno has **9.9 times the rate**\n" + readmeHeading + "\nstale\n\n## Limits\n\nkept\n"
+const testReadme = "# dyno has **8.8 to 9.9 times the rate**\n" + readmeHeading + "\nstale\n\n## Limits\n\nkept\n"
 
 // fakeLab stands in for `dyno experiment`. It plans the real experiment, and gives dyno's configurations the value 6
 // and all other configurations the value 3 for each quantity.
@@ -107,12 +107,18 @@ func TestScoreboardStaysSmall(t *testing.T) {
 
 func TestPagesShowWinsLossesAndTargets(t *testing.T) {
 	l := newFakeLab(t)
+	l.change = map[string]func(*record.Run){"retention": func(r *record.Run) {
+		r.Arm("producers/kafka").Repetitions[0].Values["steady"] = 0
+		r.Arm("producers/dyno").Repetitions[0].Values[writtenMeasure] = 0.75
+	}}
 	if err := l.m.run(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	for name, wanted := range map[string][]string{
-		readme: {"# dyno has **2.0 times the rate**\n", "\n## Limits\n\nkept\n",
+		readme: {"# dyno has **2.0 to 2.0 times the rate**\n", "\n## Limits\n\nkept\n",
 			"| Kafka's producer benchmark, 1 KiB: rate | 6 records/s | 3 records/s | 2 | 1 in `everyday` |",
+			"| 2 | 1 in `retention`; dyno's followers lagged, and it wrote only 0.75 bytes per byte and replica; " +
+				"Kafka's rate was not level in 1 |",
 			"- `retention`: Three brokers with retention and segments of 4 MiB",
 			"| **200 records/s: bytes written per byte and replica** | 6 | 3 | **2** |"},
 		resultsPage: {"commit aaaaaaaaaa on 2027-01-01",
@@ -193,5 +199,19 @@ func TestUncommittedChangesAllowOnlyAQuickRun(t *testing.T) {
 	l.m.Quick = true
 	if err := l.m.run(t.Context()); err != nil || l.read(readme) != testReadme {
 		t.Errorf("a quick run returned %v, or changed the README", err)
+	}
+}
+
+func TestCommittedPagesMatchTheRecordedRuns(t *testing.T) {
+	const root = "../../.."
+	pages, err := renderPages(root)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, want := range pages {
+		got, err := os.ReadFile(filepath.Join(root, name))
+		if err != nil || string(got) != want {
+			t.Errorf("%s differs from the recorded runs (%v): run make scoreboard ARGS=--pages", name, err)
+		}
 	}
 }
