@@ -73,6 +73,13 @@ func (c *missedChunks) add(id chunkID, canLoad bool) bool {
 	return load
 }
 
+// loadedRecently reports whether the chunk was loaded within evictedWithin.
+func (c *missedChunks) loadedRecently(id chunkID) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return time.Since(c.misses[id].loaded) < evictedWithin
+}
+
 // heapBytes returns about the memory of the map, whose slots are on average two thirds full.
 func (c *missedChunks) heapBytes() int64 {
 	const slotBytes = int64(unsafe.Sizeof(chunkID{}) + unsafe.Sizeof(missedChunk{}))
@@ -81,8 +88,13 @@ func (c *missedChunks) heapBytes() int64 {
 	return int64(len(c.misses)) * slotBytes * 3 / 2
 }
 
+// neededBy says which read needs the extents of a prefetch.
+type neededBy bool
+
+const thisRead, nextRead neededBy = false, true
+
 // prefetchExtents starts to load extents of a segment, unless the last extent suggests that they are cached.
-func (v View) prefetchExtents(f vfs.File, file fileID, extents []Extent) {
+func (v View) prefetchExtents(f vfs.File, file fileID, extents []Extent, by neededBy) {
 	if len(extents) == 0 {
 		return
 	}
@@ -96,13 +108,17 @@ func (v View) prefetchExtents(f vfs.File, file fileID, extents []Extent) {
 		n := countNearbyExtents(extents)
 		span := Extent{extents[0].Pos, extents[n-1].end() - extents[0].Pos}
 		id := chunkID{file, span.Pos / chunkBytes}
+		extents = extents[n:]
+		// Either the chunk is still cached, or the cache is so small that it would evict the span before the next read.
+		if by == nextRead && l.missed.loadedRecently(id) {
+			continue
+		}
 		missed := vfs.Load(f, span.Pos, span.Bytes)
 		mayLoadChunk := sealed && span.Bytes <= smallReadBytes
 		if missed && mayLoadChunk && l.missed.add(id, loaded < chunksPerRead) {
 			loaded++
 			vfs.Load(f, id.number*chunkBytes, chunkBytes)
 		}
-		extents = extents[n:]
 	}
 }
 

@@ -1,8 +1,10 @@
 package wal_test
 
 import (
+	"errors"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"dyno/internal/simdisk"
 	"dyno/wal"
@@ -70,6 +72,35 @@ func TestEvictedChunksAreNotLoadedForEachStream(t *testing.T) {
 		}
 		if bytes > 64<<20 {
 			t.Errorf("the disk has read %d MiB for 8 MiB of entries", bytes>>20)
+		}
+	})
+}
+
+// A chunk that was evicted soon after its load shows that the page cache would not keep a read-ahead either.
+func TestEvictedChunksAreNotReadAhead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const each = 100
+		disk := simdisk.New(simdisk.Limits{CacheBytes: 512 << 10})
+		l := interleavedLog(t, disk, 25, each, 2000)
+		places, err := l.Places(1, 1, each+1)
+		must(t, errors.Join(err, l.Share(1)))
+		var extents []wal.Extent
+		for _, p := range places {
+			extents = append(extents, p.Extent)
+		}
+		read := func(now, ahead []wal.Extent) (diskBytes int64) {
+			before := disk.Counters().ReadBytes
+			must(t, l.ReadSharedInto(1, now, ahead, func(n int) []byte { return make([]byte, n) },
+				func([]byte) error { return nil }))
+			return disk.Counters().ReadBytes - before
+		}
+		read(extents, nil) // loads each chunk, which evicts the previous chunk
+		if bytes := read(nil, extents[:5]); bytes > 0 {
+			t.Errorf("the disk has read %d bytes ahead in an evicted chunk", bytes)
+		}
+		time.Sleep(time.Minute)
+		if read(nil, extents[:5]) == 0 {
+			t.Error("the log still does not read ahead a minute after the eviction")
 		}
 	})
 }

@@ -63,17 +63,17 @@ func (v View) read(id, lo, hi uint64, maxBytes int64, alloc func(int) []byte) ([
 	}
 	extents := make([]Extent, 0, len(locs))
 	if v.class != iosched.Commit { // a commit must not wait for a whole chunk
-		v.prefetch(extents, locs)
-		v.prefetch(extents, ahead)
+		v.prefetch(extents, locs, thisRead)
+		v.prefetch(extents, ahead, nextRead)
 	}
 	return v.readRecords(id, locs, extents, alloc)
 }
 
 // prefetch starts to load the records at locs. It uses the given slice as a buffer.
-func (v View) prefetch(extents []Extent, locs []loc) {
+func (v View) prefetch(extents []Extent, locs []loc, by neededBy) {
 	for ; len(locs) > 0; locs = locs[len(extents):] {
 		extents = extentsInSegment(extents[:0], locs)
-		v.prefetchExtents(locs[0].seg.file, fileID{seq: locs[0].seg.seq}, extents)
+		v.prefetchExtents(locs[0].seg.file, fileID{seq: locs[0].seg.seq}, extents, by)
 	}
 }
 

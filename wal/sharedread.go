@@ -69,8 +69,8 @@ func (v View) readShared(
 		return r.readDirect(extents)
 	}
 	file := fileID{seq, r.isPacked}
-	v.prefetchExtents(r.file, file, extents)
-	v.prefetchExtents(r.file, file, ahead)
+	v.prefetchExtents(r.file, file, extents, thisRead)
+	v.prefetchExtents(r.file, file, ahead, nextRead)
 	return nil, readCached(r.file, extents, alloc, func(_ Extent, data []byte) error { return each(data) })
 }
 
