@@ -23,6 +23,9 @@ const (
 	// If a chunk is missed within evictedWithin of its load, the page cache is too small for it. The next load then
 	// waits for evictedMisses, which cost as much as the chunk.
 	evictedWithin, evictedMisses = time.Minute, 160
+	// If a chunk is missed within thrashWithin of its load, the page cache would not keep a read-ahead until the next
+	// read either.
+	thrashWithin = 5 * time.Second
 	// smallReadBytes is the size up to which a read costs about as much as a larger read.
 	smallReadBytes = 24 << 10
 	// chunksPerRead limits the chunks of a segment that one read loads, so that no single read waits for all chunks.
@@ -73,11 +76,11 @@ func (c *missedChunks) add(id chunkID, canLoad bool) bool {
 	return load
 }
 
-// loadedRecently reports whether the chunk was loaded within evictedWithin.
-func (c *missedChunks) loadedRecently(id chunkID) bool {
+// justLoaded reports whether the chunk was loaded within thrashWithin.
+func (c *missedChunks) justLoaded(id chunkID) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return time.Since(c.misses[id].loaded) < evictedWithin
+	return time.Since(c.misses[id].loaded) < thrashWithin
 }
 
 // heapBytes returns about the memory of the map, whose slots are on average two thirds full.
@@ -109,12 +112,11 @@ func (v View) prefetchExtents(f vfs.File, file fileID, extents []Extent, by need
 		span := Extent{extents[0].Pos, extents[n-1].end() - extents[0].Pos}
 		id := chunkID{file, span.Pos / chunkBytes}
 		extents = extents[n:]
-		// Either the chunk is still cached, or the cache is so small that it would evict the span before the next read.
-		if by == nextRead && l.missed.loadedRecently(id) {
-			continue
+		mayLoadChunk := sealed && span.Bytes <= smallReadBytes
+		if by == nextRead && mayLoadChunk && l.missed.justLoaded(id) {
+			continue // the chunk is either still cached, or the page cache is too small for a read-ahead
 		}
 		missed := vfs.Load(f, span.Pos, span.Bytes)
-		mayLoadChunk := sealed && span.Bytes <= smallReadBytes
 		if missed && mayLoadChunk && l.missed.add(id, loaded < chunksPerRead) {
 			loaded++
 			vfs.Load(f, id.number*chunkBytes, chunkBytes)

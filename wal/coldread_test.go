@@ -98,9 +98,12 @@ func TestEvictedChunksAreNotReadAhead(t *testing.T) {
 		if bytes := read(nil, extents[:5]); bytes > 0 {
 			t.Errorf("the disk has read %d bytes ahead in an evicted chunk", bytes)
 		}
-		time.Sleep(time.Minute)
+		if read(nil, []wal.Extent{{Pos: extents[40].Pos, Bytes: 50 << 10}}) == 0 {
+			t.Error("the log does not read a large extent ahead")
+		}
+		time.Sleep(5 * time.Second)
 		if read(nil, extents[:5]) == 0 {
-			t.Error("the log still does not read ahead a minute after the eviction")
+			t.Error("the log still does not read ahead 5 s after the eviction")
 		}
 	})
 }
