@@ -16,15 +16,18 @@ var parts = []part{
 	{name: "everyday", experiment: "sustained", minutes: 38,
 		only:      "default-producer,end-to-end,cold-backlog,four-consumers,low-rate",
 		fullFlags: []string{"--duration", "30s"},
-		setting:   "Three brokers on a fast disk, without retention, for 30 s after dyno has filled a WAL of 512 MiB."},
+		setting: "Three brokers on a fast disk, without retention. Each run lasts 30 s, and starts once dyno's WAL " +
+			"of 512 MiB is full."},
 	{name: "retention", experiment: "sustained", only: "producers,restart/4GB", minutes: 10,
-		setting: "Three brokers with retention and segments of 4 MiB, each of which Kafka syncs when it is full."},
+		setting: "Three brokers with retention and segments of 4 MiB, each of which Kafka syncs when it is full. " +
+			"Other loads with retention had 1.1 to 1.55 times Kafka's rate on earlier commits."},
 	{name: "floor", experiment: "floor", only: "light,half,full", minutes: 8,
 		fullFlags: []string{"--repetitions", "6"},
 		setting:   "The floor is the simplest program that syncs three copies of each batch."},
 	{name: "disk", experiment: "disk", flags: []string{"--disk", "20MB/s,3000iops,queue"}, minutes: 7,
-		only:    "ingest-1/dyno-75,ingest-1/kafka-75,cold-1/dyno-unsorted-1-in-10,cold-1/kafka-1-in-10",
-		setting: "One broker on an emulated disk with 20 MB/s. The cold read follows the write at once."},
+		only: "ingest-1/dyno-75,ingest-1/kafka-75,cold-1/dyno-unsorted-1-in-10,cold-1/kafka-1-in-10",
+		setting: "One broker on an emulated disk that queues its operations, with 20 MB/s. On a throttled disk, " +
+			"Kafka had the lower p99 on an earlier commit."},
 	{name: "faults", experiment: "faults", only: "kill,freeze", minutes: 14,
 		setting: "Three brokers on emulated cloud disks. Kafka's outage is mostly its default session timeout."},
 	{name: "age", experiment: "age", fullFlags: []string{"--duration", "10m"}, minutes: 23,

@@ -123,8 +123,8 @@ func (b *board) resultsPage() string {
 	page += "\n![How many times better dyno is than Kafka or the floor, for each figure](scoreboard/scoreboard.svg)\n"
 	page += paragraph("A figure is the median of its runs, in which the systems alternate. A ratio is the median " +
 		"over pairs of runs, so it can differ from the quotient of the columns. A target was set before its run. " +
-		"It is judged by the median, even of a single run, and is unclear if a rate was not level. Only the floor's " +
-		"targets need a confidence interval.")
+		"It is judged by the median, even of a single run, and is unclear if a rate was not steady. A target " +
+		"against the floor is unclear unless all its runs agree.")
 	page += "\n" + b.fullTable()
 	page += "\n## The runs\n"
 	page += paragraph("`make report DIR=results/scoreboard/NAME` draws the report of a run, with its settings and " +
@@ -188,27 +188,26 @@ func (r row) boldIfLost(text string) string {
 // runs says how often the figure was measured. For a rate, it adds what makes the comparison less fair.
 func (r row) runs() string {
 	text := fmt.Sprintf("%d in `%s`", len(r.dynoValues), r.part)
-	if r.measure == rateMeasure {
-		text += r.caveats("dyno", r.dyno) + r.caveats(string(r.rival), r.other)
+	if r.measure != rateMeasure || r.other == "" {
+		return text
+	}
+	dyno := r.run.Arm(r.dyno)
+	text += unsteadyRuns("dyno", dyno) + unsteadyRuns(string(r.rival), r.run.Arm(r.other))
+	// dyno syncs what it stores, so fewer bytes mean fewer copies.
+	if written := dyno.Values(writtenMeasure); len(written) > 0 && stats.Median(written) < 1 {
+		text += fmt.Sprintf("; dyno's third replicas fell behind, so it wrote only %.0f %% of three copies",
+			100*stats.Median(written))
 	}
 	return text
 }
 
-// caveats returns the warnings about the rate of one configuration, each after a semicolon.
-func (r row) caveats(system, configuration string) (text string) {
-	arm := r.run.Arm(configuration)
-	if arm == nil {
+// unsteadyRuns returns a warning that starts with a semicolon, or "" if the rate was steady in all runs of a system.
+func unsteadyRuns(system string, arm *record.Arm) string {
+	unsteady := slices.DeleteFunc(arm.Values(conclusion.ValueSteady), func(steady float64) bool { return steady != 0 })
+	if len(unsteady) == 0 {
 		return ""
 	}
-	notLevel := slices.DeleteFunc(arm.Values(conclusion.ValueSteady), func(steady float64) bool { return steady != 0 })
-	if len(notLevel) > 0 {
-		text += fmt.Sprintf("; %s's rate was not level in %d", system, len(notLevel))
-	}
-	if written := arm.Values(writtenMeasure); len(written) > 0 && stats.Median(written) < 1 {
-		text += fmt.Sprintf("; %s's followers lagged, and it wrote only %s bytes per byte and replica", system,
-			draw.Short(stats.Median(written)))
-	}
-	return text
+	return fmt.Sprintf("; %s's rate was not steady in %d of them", system, len(unsteady))
 }
 
 func (r row) medianRatio() string {

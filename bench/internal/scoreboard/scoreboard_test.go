@@ -107,22 +107,33 @@ func TestScoreboardStaysSmall(t *testing.T) {
 
 func TestPagesShowWinsLossesAndTargets(t *testing.T) {
 	l := newFakeLab(t)
-	l.change = map[string]func(*record.Run){"retention": func(r *record.Run) {
-		r.Arm("producers/kafka").Repetitions[0].Values["steady"] = 0
-		r.Arm("producers/dyno").Repetitions[0].Values[writtenMeasure] = 0.75
-	}}
+	l.change = map[string]func(*record.Run){
+		"everyday": func(r *record.Run) {
+			for name, rate := range map[string]float64{"default-producer/dyno": 6, "default-producer/kafka": 2} {
+				arm := r.Arm(name)
+				second := arm.Repetitions[0]
+				second.Number, second.Values = 2, map[string]float64{rateMeasure: rate}
+				second.Order += len(r.Arms)
+				arm.Repetitions = append(arm.Repetitions, second)
+			}
+		},
+		"retention": func(r *record.Run) {
+			r.Arm("producers/kafka").Repetitions[0].Values["steady"] = 0
+			r.Arm("producers/dyno").Repetitions[0].Values[writtenMeasure] = 0.75
+		},
+	}
 	if err := l.m.run(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	for name, wanted := range map[string][]string{
-		readme: {"# dyno has **2.0 to 2.0 times the rate**\n", "\n## Limits\n\nkept\n",
-			"| Kafka's producer benchmark, 1 KiB: rate | 6 records/s | 3 records/s | 2 | 1 in `everyday` |",
-			"| 2 | 1 in `retention`; dyno's followers lagged, and it wrote only 0.75 bytes per byte and replica; " +
-				"Kafka's rate was not level in 1 |",
+		readme: {"# dyno has **2.0 to 3.0 times the rate**\n", "\n## Limits\n\nkept\n",
+			"| Kafka's producer benchmark, 1 KiB: rate | 6 records/s | 2.5 records/s | 2.5 | 2 in `everyday` |",
+			"| 2 | 1 in `retention`; Kafka's rate was not steady in 1 of them; dyno's third replicas fell behind, " +
+				"so it wrote only 75 % of three copies |",
 			"- `retention`: Three brokers with retention and segments of 4 MiB",
 			"| **200 records/s: bytes written per byte and replica** | 6 | 3 | **2** |"},
 		resultsPage: {"commit aaaaaaaaaa on 2027-01-01",
-			"| Kafka: 3 records/s | 2 | ≥ 2.50x: **missed** | 1 in `everyday` |",
+			"| Kafka: 2.5 records/s | 2.5 (2 to 3) | ≥ 2.50x: **missed** | 2 in `everyday` |",
 			"| 500 records/s: CPU time per record | 6 µs | the floor: 3 µs | 2 | ≤ 2.00x: **missed** |"},
 		chartFile: {">2x Kafka<", ">0.5x Kafka<", ">0.5x the floor<"},
 	} {
