@@ -123,8 +123,8 @@ func (b *board) resultsPage() string {
 	page += "\n![How many times better dyno is than Kafka or the floor, for each figure](scoreboard/scoreboard.svg)\n"
 	page += paragraph("A figure is the median of its runs, in which the systems alternate. A ratio is the median " +
 		"over pairs of runs, so it can differ from the quotient of the columns. A target was set before its run. " +
-		"It is judged by the median, even of a single run, and is unclear if a rate was not steady. A target " +
-		"against the floor is unclear unless all its runs agree.")
+		"It is judged by the median, even of a single run, and is unclear if a rate was not steady or left " +
+		"replicas behind. A target against the floor is unclear unless all its runs agree.")
 	page += "\n" + b.fullTable()
 	page += "\n## The runs\n"
 	page += paragraph("`make report DIR=results/scoreboard/NAME` draws the report of a run, with its settings and " +
@@ -191,14 +191,21 @@ func (r row) runs() string {
 	if r.measure != rateMeasure || r.other == "" {
 		return text
 	}
-	dyno := r.run.Arm(r.dyno)
-	text += unsteadyRuns("dyno", dyno) + unsteadyRuns(string(r.rival), r.run.Arm(r.other))
-	// dyno syncs what it stores, so fewer bytes mean fewer copies.
-	if written := dyno.Values(writtenMeasure); len(written) > 0 && stats.Median(written) < 1 {
-		text += fmt.Sprintf("; dyno's third replicas fell behind, so it wrote only %.0f %% of three copies",
-			100*stats.Median(written))
+	text += unsteadyRuns("dyno", r.run.Arm(r.dyno)) + unsteadyRuns(string(r.rival), r.run.Arm(r.other))
+	if share := r.copiesWritten(); share < 1 {
+		text += fmt.Sprintf("; dyno's third replicas fell behind, so it wrote only %.0f %% of three copies", 100*share)
 	}
 	return text
+}
+
+// copiesWritten returns the share of all replicas' bytes that dyno wrote, or 1 if the run did not count them. dyno
+// syncs what it stores, so fewer bytes mean fewer copies.
+func (r row) copiesWritten() float64 {
+	written := r.run.Arm(r.dyno).Values(writtenMeasure)
+	if len(written) == 0 {
+		return 1
+	}
+	return stats.Median(written)
 }
 
 // unsteadyRuns returns a warning that starts with a semicolon, or "" if the rate was steady in all runs of a system.
@@ -232,6 +239,9 @@ func (r row) verdict() string {
 	want := strings.TrimSuffix(conclusion.TextOf(r.run, r.target).Want, " x")
 	switch r.target.Result {
 	case record.OK:
+		if r.measure == rateMeasure && r.copiesWritten() < 1 {
+			return want + ": unclear"
+		}
 		return want + ": met"
 	case record.Failed:
 		return want + ": **missed**"

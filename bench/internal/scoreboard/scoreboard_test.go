@@ -150,6 +150,24 @@ func TestPagesShowWinsLossesAndTargets(t *testing.T) {
 	}
 }
 
+func TestRateWithMissingCopiesDoesNotMeetItsTarget(t *testing.T) {
+	for written, want := range map[float64]string{1: "| ≥ 2.00x: met |", 0.75: "| ≥ 2.00x: unclear |"} {
+		l := newFakeLab(t)
+		l.change = map[string]func(*record.Run){"retention": func(r *record.Run) {
+			r.Arm("producers/dyno").Repetitions[0].Values[writtenMeasure] = written
+			for i := range r.Verdict.Targets {
+				r.Verdict.Targets[i].Result = record.OK
+			}
+		}}
+		if err := l.m.run(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if page := l.read(resultsPage); !strings.Contains(page, want+" 1 in `retention`") {
+			t.Errorf("with %v of the copies, the page lacks %q:\n%s", written, want, page)
+		}
+	}
+}
+
 func TestInterruptedRunResumes(t *testing.T) {
 	l := newFakeLab(t)
 	l.failAt = "disk"
