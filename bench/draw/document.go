@@ -31,10 +31,11 @@ const (
 
 // Document draws the plot as a stand-alone SVG file with its title, legend and text, in light and dark colours.
 func (p *Plot) Document() []byte {
-	const legend = 3 * documentLine
-	return document(p.Title, p.Text, legend+documentPlot, func(s *sheet) {
-		s.legend(p.Series, s.top+documentLine)
-		s.top += legend
+	keys := newLegend(p.Series, documentWidth)
+	head := 3*documentLine + keys.extraHeight()
+	return document(p.Title, p.Text, head+documentPlot, func(s *sheet) {
+		s.legend(keys, s.top+documentLine)
+		s.top += head
 		s.plot(p)
 	})
 }
@@ -72,17 +73,4 @@ func document(heading, words string, area float64, chart func(*sheet)) []byte {
 	}
 	chart(&s)
 	return []byte(s.end() + "\n")
-}
-
-// legend draws the named series in one row, with the text baseline at y.
-func (s *sheet) legend(series []Series, y float64) {
-	const keyWidth, gap = 36, 20
-	x := s.margin
-	for _, line := range series {
-		if line.Name != "" {
-			s.add(`<g transform="translate(%.1f %.1f)">%s</g>`, x, y-10, keyShapes(line))
-			s.text(x+keyWidth, y, "start", "", line.Name)
-			x += keyWidth + letterWidth*float64(len(line.Name)) + gap
-		}
-	}
 }

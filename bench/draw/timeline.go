@@ -42,10 +42,9 @@ type Period struct {
 const (
 	timelineWide = 1100 // width of a timeline on a wide screen
 	timelineLeft = 70   // room for the name of a lane
-	panelHead    = 54   // room for the legend and the axis label of a panel
+	panelHead    = 54   // room for the axis label and one row of the legend of a panel
 	laneRow      = 10
 	lanePadding  = 4
-	keyRoom      = 120 // room for one entry of the legend of the lanes
 	axisFoot     = 38
 )
 
@@ -78,10 +77,14 @@ func (t *Timeline) Document() []byte {
 // height returns the height of the timeline without its time axis, if the plot area of each panel has the given height.
 func (t *Timeline) height(width, panel float64) float64 {
 	height := float64(len(t.Panels)) * (panelHead + panel + lanePadding)
+	for _, p := range t.Panels {
+		height += newLegend(p.Series, width).extraHeight()
+	}
 	for _, l := range t.Lanes {
 		height += l.height()
 	}
-	return height + float64(len(t.legends(width)))*documentLine
+	_, legendHeight := t.laneLegend(width)
+	return height + legendHeight
 }
 
 func (l *Lane) height() float64 { return float64(len(kindsOf(*l)))*laneRow + 2*lanePadding }
@@ -97,16 +100,17 @@ func kindsOf(lanes ...Lane) (kinds []int) {
 	return slices.Compact(kinds)
 }
 
-// legends returns the legend of the lanes, in rows that fit the width. The last row is empty, to leave a gap.
-func (t *Timeline) legends(width float64) [][]Series {
+// laneLegend returns the legend of the lanes, and its height with a gap below it.
+func (t *Timeline) laneLegend(width float64) (legend, float64) {
 	var keys []Series
 	for _, kind := range kindsOf(t.Lanes...) {
 		keys = append(keys, Series{Name: t.Kinds[kind], Hue: kind, Dots: true})
 	}
 	if keys == nil {
-		return nil
+		return nil, 0
 	}
-	return append(slices.Collect(slices.Chunk(keys, int(width)/keyRoom)), nil)
+	rows := newLegend(keys, width)
+	return rows, 2*documentLine + rows.extraHeight()
 }
 
 // timeline draws the panels, the lanes and the time axis into the plot area. The time axis has one grid for all parts.
@@ -115,9 +119,11 @@ func (s *sheet) timeline(t *Timeline, panel float64) {
 	y := s.top
 	s.markers(t.X, t.Markers)
 	for _, p := range t.Panels {
-		s.top, s.bottom = y+panelHead, y+panelHead+panel
+		keys := newLegend(p.Series, s.width)
+		s.top = y + panelHead + keys.extraHeight()
+		s.bottom = s.top + panel
 		s.text(s.margin, y+23, "start", "name", p.Y.Label)
-		s.legend(p.Series, y+40)
+		s.legend(keys, y+40)
 		p.X, p.Y.Label = Axis{From: t.X.From, To: t.X.To}, ""
 		if n := len(p.Y.Ticks); n > 5 { // A panel is too low for more labels.
 			all := p.Y.Ticks
@@ -129,10 +135,9 @@ func (s *sheet) timeline(t *Timeline, panel float64) {
 		s.plot(&p)
 		y = s.bottom + lanePadding
 	}
-	for _, keys := range t.legends(s.width) {
-		y += documentLine
-		s.legend(keys, y+6)
-	}
+	keys, legendHeight := t.laneLegend(s.width)
+	s.legend(keys, y+documentLine+6)
+	y += legendHeight
 	for _, l := range t.Lanes {
 		s.add(`<path class="grid" d="M%.1f %.1fH%.1f"/>`, s.margin, y, s.right)
 		s.text(s.margin, y+l.height()/2+4, "start", "name", shorten(l.Name, 10))
