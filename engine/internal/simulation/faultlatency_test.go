@@ -82,30 +82,47 @@ func TestLongSlowLeaderHandsOver(t *testing.T) {
 	}
 }
 
+// lastNonController returns the last node, or the node before it if the last node is the controller.
+func (r *rig) lastNonController() int {
+	if r.c.nodes[0].running().ClusterStatus().Controller == lastNode {
+		return lastNode - 1
+	}
+	return lastNode
+}
+
 // A node returns after 10 s, and only a quarter of the bandwidth is spare: on its own link, on all links, or on the
 // link of a node that leads all partitions.
+//
+// The node is not the controller, as in the experiment. The metadata group takes a turn in a controller's drain, so one
+// survivor could lead four of the six partitions, and its link would have nothing to spare.
 func TestLongCatchUpOverLimitedLink(t *testing.T) {
 	skipUnlessLong(t)
 	for name, c := range map[string]struct {
 		leaders int
-		limited []int
+		limited []int   // the nodes with a limited link; nil means the node that returns
 		copies  float64 // of the load, on a limited link
-	}{"own": {3, []int{lastNode}, 1}, "all": {3, []int{1, 2, lastNode}, 1}, "leader": {1, []int{1}, 2}} {
+	}{"own": {3, nil, 1}, "all": {3, []int{1, 2, lastNode}, 1}, "leader": {1, []int{1}, 2}} {
 		t.Run(name, func(t *testing.T) {
 			faultSetup(c.leaders).run(t, func(r *rig) {
+				returning := r.lastNonController()
+				if c.limited == nil {
+					c.limited = []int{returning}
+				}
 				for _, id := range c.limited { // the headers add 3 %
 					used := c.copies * faultLoad * quietDisk.BytesPerSecond * 1.03
 					r.c.net.SetLink(id, &memnet.SlowLink{BytesPerSecond: used / 0.75})
 				}
 				quiet, stop := r.quietFigures()
 				defer stop()
-				n := r.c.nodes[lastNode-1]
+				n := r.c.nodes[returning-1]
 				r.must(n.running().Drain(r.timeout()))
 				r.must(n.stop())
 				r.pause(10 * time.Second)
 				r.must(r.c.serve(r.timeout(), []*node{n}))
 				r.expectP99("the catch-up", r.measure("catch-up", func() {
-					r.await("the catch-up", func() bool { return r.stored(lastNode, "main")+50 > r.stored(1, "main") })
+					r.await("the catch-up", func() bool {
+						return r.stored(returning, "main")+50 > r.stored(1, "main")
+					})
 					r.awaitPreferredLeaders()
 				}), quiet, 2)
 			})
