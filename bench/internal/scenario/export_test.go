@@ -36,6 +36,11 @@ func (f Fault) WithUpgrade(ctx context.Context, dyno string) Fault {
 			r.times.ended = proc.Monotonic()
 			return nil
 		}
+		if victimRuns {
+			if err := r.awaitVictim(ctx); err != nil {
+				return err
+			}
+		}
 		return r.checkSteady(ctx)
 	}
 	return f
@@ -55,6 +60,15 @@ func (r *faultRun) restart(node int) error {
 		return fmt.Errorf("%s stopped with %w; %s", p.Name, p.Err, p.LastWords())
 	}
 	return r.cluster.start(node)
+}
+
+// awaitVictim waits until the restarted victim serves. On a slow disk, its start alone takes most of AdaptTime, and the
+// cluster cannot adapt to a node that does not run yet.
+func (r *faultRun) awaitVictim(ctx context.Context) error {
+	return r.cluster.await(ctx, RecoveryTimeout, func(ctx context.Context) error {
+		_, err := r.cluster.metadata(ctx, r.victim)
+		return err
+	})
 }
 
 // checkSteady gives the cluster the time to adapt, and then watches it.
