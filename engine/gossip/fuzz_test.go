@@ -3,9 +3,12 @@ package gossip
 import (
 	"bytes"
 	"context"
+	"encoding/binary"
+	"errors"
 	"io"
 	"log/slog"
 	"net"
+	"runtime"
 	"strings"
 	"sync"
 	"testing"
@@ -66,11 +69,31 @@ func FuzzSelf(f *testing.F) {
 	f.Add([]byte{pushPull})
 	f.Add([]byte{})
 	f.Fuzz(func(t *testing.T, b []byte) {
-		nodes, err := readNodes(bytes.NewReader(b))
+		nodes, err := decodeNodes(b)
 		if err == nil {
 			mergeMembers(map[ids.NodeID]Member{}, nodes, time.Now())
 		}
 	})
+}
+
+// A response that claims a huge value is rejected without allocating the value.
+func TestClaimedLengthIsNotAllocated(t *testing.T) {
+	const claimed = 1 << 30
+	for name, kind := range map[string]byte{"bin": 0xc6, "ext": 0xc9, "str": 0xdb, "array": 0xdd, "map": 0xdf} {
+		response := []byte{pushPull, 0x81, 0xa1, 'x', kind} // a header with one unknown field
+		response = binary.BigEndian.AppendUint32(response, claimed)
+		response = append(response, 0xff) // for ext, the tag of a timestamp
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		_, err := decodeNodes(response)
+		runtime.ReadMemStats(&after)
+		if !errors.Is(err, ErrMalformed) {
+			t.Errorf("%s: got error %v, want ErrMalformed", name, err)
+		}
+		if allocated := after.TotalAlloc - before.TotalAlloc; allocated >= claimed {
+			t.Errorf("%s: allocated %d bytes for a response of %d bytes", name, allocated, len(response))
+		}
+	}
 }
 
 // FuzzConn checks that no input on a connection crashes the node, and that a connection without a valid hello delivers

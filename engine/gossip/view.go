@@ -1,7 +1,6 @@
 package gossip
 
 import (
-	"bufio"
 	"cmp"
 	"fmt"
 	"io"
@@ -206,16 +205,20 @@ func (w *wire) pullLocalState() ([]pushNode, error) {
 	if _, err := here.Write(append([]byte{pushPull}, header...)); err != nil {
 		return nil, err
 	}
-	return readNodes(here)
+	response, err := io.ReadAll(here) // memberlist closes the stream after its response
+	if err != nil {
+		return nil, err
+	}
+	return decodeNodes(response)
 }
 
-func readNodes(r io.Reader) ([]pushNode, error) {
-	in := bufio.NewReader(r)
-	if kind, err := in.ReadByte(); err != nil || kind != pushPull {
-		return nil, fmt.Errorf("%w: cannot read push/pull response of type %d: %w", ErrMalformed, kind,
-			cmp.Or(err, ErrMalformed))
+// decodeNodes decodes a push/pull response. It takes bytes, because msgpack's decoder for an io.Reader allocates the
+// length that a value claims before it reads the value.
+func decodeNodes(b []byte) ([]pushNode, error) {
+	if len(b) == 0 || b[0] != pushPull {
+		return nil, fmt.Errorf("%w: %d bytes are not a push/pull response", ErrMalformed, len(b))
 	}
-	dec := codec.NewDecoder(in, &codec.MsgpackHandle{})
+	dec := codec.NewDecoderBytes(b[1:], &codec.MsgpackHandle{})
 	var h pushHeader
 	if err := dec.Decode(&h); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrMalformed, err)
