@@ -169,17 +169,30 @@ func parseAndUse(t *testing.T, b []byte) {
 	}
 }
 
+// FuzzCommand checks that a command is either rejected, or has exactly the bytes that its encoder writes.
 func FuzzCommand(f *testing.F) {
 	f.Add(LogStartCommand(7))
 	f.Add(ClockCommand(1 << 40))
+	f.Add(pieceCommand(3, piece{end: 9, maxMS: 1 << 40, bytes: 100}))
+	f.Add((&step{from: 3, target: 9, after: 1, parts: 2}).encode())
 	f.Add([]byte{0x81})
 	f.Fuzz(func(t *testing.T, b []byte) {
 		c, err := parseCommand(b)
 		if err != nil {
 			return
 		}
-		if c.value < 0 || string(encodeCommand(c.kind, uint64(c.value))) != string(b) {
-			t.Fatalf("%x decodes to %+v", b, c)
+		encoded := encodeCommand(c.kind, uint64(c.value))
+		switch c.kind {
+		case kindPiece:
+			d := decoder{b: b[commandBytes:]}
+			decoded := piece{end: ids.Offset(d.u64()), maxMS: int64(d.u64()), bytes: int64(d.u64())}
+			encoded = pieceCommand(ids.Offset(c.value), decoded)
+		case kindStep:
+			decoded := readStep(b)
+			encoded = decoded.encode()
+		}
+		if c.value < 0 || string(encoded) != string(b) {
+			t.Fatalf("%x decodes to %+v, which encodes to %x", b, c, encoded)
 		}
 	})
 }
