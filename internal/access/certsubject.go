@@ -14,13 +14,18 @@ var javaKeywords = map[string]string{
 	"2.5.4.11": "OU", "0.9.2342.19200300.100.1.25": "DC", "0.9.2342.19200300.100.1.1": "UID",
 }
 
+// goKeywordTypes lists the only attributes of a subject that Go prints by name.
+var goKeywordTypes = []string{
+	"2.5.4.3", "2.5.4.5", "2.5.4.6", "2.5.4.7", "2.5.4.8", "2.5.4.9", "2.5.4.10", "2.5.4.11", "2.5.4.17",
+}
+
 // attributeSET is one part of a subject. The suffix of its name makes package asn1 read a SET.
 type attributeSET []struct {
 	Type  asn1.ObjectIdentifier
 	Value asn1.RawValue
 }
 
-// formatSubject returns a subject as Java's X500Principal.getName prints it, and as Go prints it.
+// formatSubject returns a subject as Java's X500Principal.getName prints it, and in Go's form.
 func formatSubject(der []byte) (java, golang string, err error) {
 	var raw []attributeSET
 	var decoded pkix.RDNSequence
@@ -46,7 +51,23 @@ func formatSubject(der []byte) (java, golang string, err error) {
 		}
 		parts = append(parts, strings.Join(attributes, "+"))
 	}
-	return strings.Join(parts, ","), decoded.String(), nil
+	return strings.Join(parts, ","), goForm(decoded), nil
+}
+
+// goForm returns a subject as Go printed it up to version 1.26, because stored ACLs contain that form. The value of an
+// attribute without a keyword is hexadecimal DER, whereas later versions print it as text. goForm changes the subject.
+func goForm(subject pkix.RDNSequence) string {
+	for _, set := range subject {
+		for i, a := range set {
+			if slices.Contains(goKeywordTypes, a.Type.String()) {
+				continue
+			}
+			if der, err := asn1.Marshal(a.Value); err == nil {
+				set[i].Value = asn1.RawValue{FullBytes: der}
+			}
+		}
+	}
+	return subject.String()
 }
 
 // escapeAttribute escapes the characters that Java escapes, which are more than RFC 2253 requires.
