@@ -3,6 +3,7 @@ package login
 import (
 	"bytes"
 	"crypto"
+	"crypto/sha1"
 	"crypto/x509"
 	"encoding/pem"
 	"errors"
@@ -95,15 +96,29 @@ func (s *store) addCertificate(der []byte) {
 	}
 }
 
-func (s *store) decodeJKS(raw []byte, with passwords) error {
+// loadJKS parses a JKS file. The store's password protects only the digest that follows the entries. Like Java, loadJKS
+// ignores the digest if there is no password.
+func loadJKS(raw []byte, with passwords) (keystore.KeyStore, error) {
 	jks := keystore.New(keystore.WithOrderedAliases(), keystore.WithCaseExactAliases())
-	password := with.store()
-	// The store's password protects only a checksum, which Load checks last. Java skips that check if it has no
-	// password. The library has no error values to compare with.
-	if err := jks.Load(bytes.NewReader(raw), []byte(password)); err != nil && err.Error() != "got invalid digest" {
-		return fmt.Errorf("the JKS file is damaged: %w", err)
-	} else if err != nil && password != "" {
-		return wrongPassword(with.storeSetting)
+	password, reader := with.store(), bytes.NewReader(raw)
+	switch err := jks.Load(reader, []byte(password)); {
+	case err == nil:
+		return jks, nil
+	case err.Error() != "got invalid digest": // the library has no error values to compare with
+		return jks, fmt.Errorf("the JKS file is damaged: %w", err)
+	case password != "":
+		return jks, wrongPassword(with.storeSetting)
+	}
+	// The library cannot ignore the digest, so give it the digest of the empty password. The phrase is part of JKS.
+	entries := raw[:len(raw)-reader.Len()-sha1.Size]
+	digest := sha1.Sum(slices.Concat([]byte("Mighty Aphrodite"), entries))
+	return jks, jks.Load(bytes.NewReader(slices.Concat(entries, digest[:])), nil)
+}
+
+func (s *store) decodeJKS(raw []byte, with passwords) error {
+	jks, err := loadJKS(raw, with)
+	if err != nil {
+		return err
 	}
 	for _, alias := range jks.Aliases() {
 		if entry, err := jks.GetTrustedCertificateEntry(alias); err == nil {
