@@ -114,7 +114,7 @@ func (c *Config) advise(err error) error {
 	case errors.As(err, new(x509.HostnameError)):
 		hint = "set --tls-server-name to the name in the certificate"
 	case errors.As(err, new(*kgo.ErrFirstReadEOF)):
-		hint = "check --tls and --sasl"
+		hint = "if the brokers require TLS or SASL, check --tls and --sasl"
 	case errors.As(err, new(*net.OpError)) && c.TLS.On():
 		hint = "give a client certificate that the brokers trust with --tls-cert and --tls-key"
 	case !c.TLS.On() && c.SASL.Mechanism == "":

@@ -197,5 +197,6 @@ func isUndecodable(err error) bool {
 	return true
 }
 
-// isWrongCRC reports whether a partition's fetch error means that a batch has a wrong CRC.
-func isWrongCRC(err error) bool { return strings.HasPrefix(err.Error(), "encoded crc ") }
+// isWrongCRC reports whether a partition's fetch error means that a batch has a wrong CRC. The client has no
+// error value for that.
+func isWrongCRC(err error) bool { return strings.Contains(err.Error(), "does not match calculated crc") }
