@@ -117,11 +117,15 @@ func flagSections(cmd *cobra.Command) []*pflag.FlagSet {
 	return slices.Insert(sections, 0, collect(helpGroup{"Flags", "*"}))
 }
 
-// forHelp hides the default of a setting from pflag, because the setting's help states it.
+// forHelp hides the default of a setting from pflag, because the setting's help states it. It also hides that a value
+// is a Boolean, because pflag would append [=true|false] to the flag's name.
 func forHelp(f *pflag.Flag) *pflag.Flag {
 	shown := *f
 	if _, isSetting := f.Value.(settingFlag); isSetting {
 		shown.DefValue = ""
+	}
+	if f.Value.Type() == "bool" {
+		shown.Value = struct{ pflag.Value }{f.Value}
 	}
 	return &shown
 }
