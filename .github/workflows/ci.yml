@@ -26,7 +26,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: ${{ inputs.parts && 360 || 60 }} # with empty caches, a part needs up to 30 CPU-minutes
     container:
-      image: golang:1.26.8-bookworm # the Go version must match the gate's baseline, and .ci/run uses Debian's packages
+      image: golang:1.27.5-bookworm # the Go version must match the gate's baseline, and .ci/run uses Debian's packages
       options: --init --privileged --cgroupns=host # some tests need namespaces, or throttle a disk
     steps:
       - uses: actions/checkout@v7

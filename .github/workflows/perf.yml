@@ -31,7 +31,7 @@ jobs:
       - uses: actions/checkout@v7
       - uses: actions/setup-go@v7
         with:
-          go-version: "1.26.8"
+          go-version: "1.27.5"
           cache: false
       - uses: actions/cache@v5
         with:
@@ -52,7 +52,7 @@ jobs:
       - uses: actions/checkout@v7
       - uses: actions/setup-go@v7
         with:
-          go-version: "1.26.8"
+          go-version: "1.27.5"
           cache: false
       - uses: actions/cache/restore@v5
         with:
@@ -76,7 +76,7 @@ jobs:
 
       - uses: actions/setup-go@v7
         with:
-          go-version: "1.26.8" # must match the baseline: allocations are compared only within one Go version
+          go-version: "1.27.5" # must match the baseline: allocations are compared only within one Go version
           cache: false
 
       - uses: actions/cache/restore@v5

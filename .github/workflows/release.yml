@@ -24,7 +24,7 @@ jobs:
 
       - uses: actions/setup-go@v7
         with:
-          go-version: "1.26.8" # pinned, because the build is reproducible only with the same Go version
+          go-version: "1.27.5" # pinned, because the build is reproducible only with the same Go version
 
       - name: package
         env:

@@ -122,12 +122,12 @@ func (s *Shard) joinClassic(g *group, req *kmsg.JoinGroupRequest, m *member, ans
 	case known != nil:
 		return s.rejoin(g, known, m, answer, now)
 	case m.id == "" && m.instance != nil:
-		m.id = *m.instance + "-" + s.cfg.NewID()
+		m.id = s.newMemberID(*m.instance)
 		if previous != nil {
 			return s.replace(g, previous, m, answer, now, req.Version >= 9)
 		}
 	case m.id == "":
-		m.id = m.client.ID + "-" + s.cfg.NewID()
+		m.id = s.newMemberID(m.client.ID)
 		// Require the client to rejoin with its new id, so that a lost response leaves no orphaned member (KIP-394).
 		if req.Version >= 4 {
 			put(&g.pending, m.id, now.Add(m.session))
@@ -449,7 +449,10 @@ func (s *Shard) member(group, id string, instance *string, generation int32) (*g
 	return g, m, codeNone
 }
 
-// groupBytesMax is the length of the longest group name that fits into a record's key.
-const groupBytesMax = 32767
+// newMemberID returns a unique member id that begins with the name, or with as much of the name as fits.
+func (s *Shard) newMemberID(name string) string {
+	suffix := "-" + s.cfg.NewID()
+	return shorten(name, stringBytesMax-len(suffix)) + suffix
+}
 
-func validGroup(name string) bool { return name != "" && len(name) <= groupBytesMax }
+func validGroup(name string) bool { return name != "" && len(name) <= stringBytesMax }

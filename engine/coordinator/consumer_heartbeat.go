@@ -102,7 +102,7 @@ type heartbeat struct {
 }
 
 func (b *heartbeat) refuse(code int16, why string) {
-	b.resp.ErrorCode, b.resp.ErrorMessage = code, &why
+	b.resp.ErrorCode, b.resp.ErrorMessage = code, errorMessage(why)
 }
 
 // ConsumerHeartbeat answers a ConsumerGroupHeartbeat request. It waits until the resulting changes are committed.

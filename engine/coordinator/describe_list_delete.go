@@ -39,7 +39,7 @@ func (s *Shard) Describe(name string, version int16) kmsg.DescribeGroupsResponse
 		resp.State = "Dead"
 		if version >= 6 {
 			why := "group " + name + " does not exist or does not use the classic protocol"
-			resp.ErrorCode, resp.ErrorMessage = codeGroupNotFound, &why
+			resp.ErrorCode, resp.ErrorMessage = codeGroupNotFound, errorMessage(why)
 		}
 		return resp
 	}
@@ -97,7 +97,7 @@ func (s *Shard) DescribeConsumers(name string) kmsg.ConsumerGroupDescribeRespons
 	g := s.groups[name]
 	if g == nil || !g.usesConsumerProtocol() {
 		why := "group " + name + " does not exist or does not use the consumer protocol"
-		resp.ErrorCode, resp.ErrorMessage = codeGroupNotFound, &why
+		resp.ErrorCode, resp.ErrorMessage = codeGroupNotFound, errorMessage(why)
 		return resp
 	}
 	resp.State = g.consumerState()

@@ -1,10 +1,8 @@
 package coordinator
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
-	"math"
 	"slices"
 	"strings"
 	"time"
@@ -270,7 +268,6 @@ func (g *group) record(nowMS int64) []byte {
 	if len(g.members) > 0 {
 		v.Protocol, v.Leader = &g.protocol, &g.leader
 	}
-	longest := max(len(g.kind), len(g.protocol), len(g.leader))
 	for _, m := range g.byID() {
 		part := m.assignment
 		if g.planned != nil {
@@ -283,10 +280,6 @@ func (g *group) record(nowMS int64) []byte {
 			Subscription:           m.metadata(g.protocol),
 			Assignment:             part,
 		})
-		longest = max(longest, len(m.id), len(m.client.ID), len(*cmp.Or(m.instance, new(string))))
-	}
-	if longest > math.MaxInt16 {
-		v.Version = groupVersionLong
 	}
 	return v.AppendTo(nil)
 }
@@ -296,6 +289,9 @@ func (g *group) restore(record []byte) error {
 	var v kmsg.GroupMetadataValue
 	if err := v.ReadFrom(record); err != nil {
 		return fmt.Errorf("%w: decode group %q: %w", errRecord, g.name, err)
+	}
+	if v.Version >= groupVersionLong && v.AppendTo(nil) == nil {
+		return fmt.Errorf("%w: group %q has a string of more than %d bytes", errRecord, g.name, stringBytesMax)
 	}
 	g.stored = record
 	g.phase = empty

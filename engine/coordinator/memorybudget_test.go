@@ -196,13 +196,17 @@ func TestGroupLargerThanABatchExpires(t *testing.T) {
 func TestRefusalOvertakesFirstCommit(t *testing.T) {
 	inBubble(t, func(b *bench) {
 		b.through, b.set.MetadataBytesMax = smallLog{b.log}, math.MaxInt32
+		const partitions = 3 * compactBatch / stringBytesMax
+		b.topics["t"] = TopicInfo{topics["t"].ID, partitions}
 		b.open()
 		b.log.Hold(true)
 		first := make(chan int16)
 		go func() { first <- b.client().commit("t", 0, 5) }()
 		pass(0)
-		r := commitRequest("g", 1)
-		r.Topics[0].Partitions[0].Metadata = new(strings.Repeat("m", 3*compactBatch))
+		r := commitRequest("g", partitions)
+		for i := range r.Topics[0].Partitions {
+			r.Topics[0].Partitions[i].Metadata = new(strings.Repeat("m", stringBytesMax))
+		}
 		b.want("the second commit", b.Commit(b.t.Context(), r).Topics[0].Partitions[0].ErrorCode, codeNotAvailable)
 		b.log.Release()
 		if code, got := <-first, b.read("t", 0); code != codeNone || got != 5 {

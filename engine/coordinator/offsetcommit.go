@@ -178,7 +178,7 @@ func namesPartition(resp *kmsg.OffsetCommitResponse) bool {
 // code for each invalid partition.
 func (s *Shard) validOffsets(req *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitResponse,
 	nowMS int64) map[topicPartition]*offset {
-	list, metadataMax := map[topicPartition]*offset{}, s.cfg.Settings().MetadataBytesMax
+	list, metadataMax := map[topicPartition]*offset{}, min(s.cfg.Settings().MetadataBytesMax, stringBytesMax)
 	var expireMS int64
 	if keep := req.RetentionTimeMillis; req.Version <= 4 && keep != -1 {
 		expireMS = max(1, nowMS+min(keep, math.MaxInt64-nowMS))
@@ -218,7 +218,7 @@ const consumerCommitVersion = 9
 // allowed to commit. A client that assigns its own partitions may commit only while the group has no members.
 func (s *Shard) committer(req *kmsg.OffsetCommitRequest) (*group, int16) {
 	switch {
-	case len(req.Group) > groupBytesMax: // An empty group name is valid: old standalone clients commit with it.
+	case len(req.Group) > stringBytesMax: // An empty group name is valid: old standalone clients commit with it.
 		return nil, codeInvalidGroup
 	case s.state != nil:
 		return nil, CodeOf(s.state)

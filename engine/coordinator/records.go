@@ -24,7 +24,7 @@ const (
 
 	offsetVersion    = 4 // this version of the offset record includes the topic id
 	groupVersion     = 3 // the version that Kafka writes; the lag monitor Burrow cannot read later versions
-	groupVersionLong = 4 // the first version that allows strings above 32,767 bytes
+	groupVersionLong = 4 // an older dyno wrote this version if a string exceeded stringBytesMax
 
 	// tagExpiry is the number of the tagged field in which dyno stores an offset's expiry time. Kafka stores the expiry
 	// time by using record version 1, which lacks the topic id. Other readers of the topic skip the unknown tag.
@@ -146,6 +146,7 @@ func readOffset(key *kmsg.OffsetCommitKey, value []byte) (*offset, error) {
 	if v.Version < 3 {
 		v.LeaderEpoch = -1
 	}
+	v.Metadata = shorten(v.Metadata, stringBytesMax) // an older dyno may have accepted more
 	var expireMS int64
 	v.UnknownTags.Each(func(tag uint32, field []byte) {
 		if tag == tagExpiry && len(field) == 8 {

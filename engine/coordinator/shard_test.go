@@ -273,7 +273,7 @@ func TestStaticMemberComesBack(t *testing.T) {
 // too.
 func TestLongNames(t *testing.T) {
 	inBubble(t, func(b *bench) {
-		name := strings.Repeat("x", 32_750) // makes the member id too long for an int16 length
+		name := strings.Repeat("x", 32_750) // with its suffix, the member id would exceed stringBytesMax
 		one := b.client("t")
 		one.instance = &name
 		one.join()

@@ -55,7 +55,7 @@ func (s *Shard) transactionCommitter(req *kmsg.OffsetCommitRequest) (*group, int
 	noMembers := g == nil || g.vacant()
 	anonymous := req.MemberID == "" && req.InstanceID == nil
 	switch {
-	case len(req.Group) > groupBytesMax:
+	case len(req.Group) > stringBytesMax:
 		return nil, codeInvalidGroup
 	case s.state != nil:
 		return nil, CodeOf(s.state)

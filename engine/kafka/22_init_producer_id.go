@@ -1,8 +1,6 @@
 package kafka
 
 import (
-	"math"
-
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"dyno/engine/internal/txn"
@@ -54,14 +52,8 @@ func handleInitProducerID(c *conn, r kmsg.Request) kmsg.Response {
 	return resp
 }
 
-// transactionalIDBytesMax is the longest string that all versions of the protocol can carry.
-const transactionalIDBytesMax = math.MaxInt16
-
 func (c *conn) initTransactional(req *kmsg.InitProducerIDRequest, resp *kmsg.InitProducerIDResponse) {
 	s, e := c.transactionShard(*req.TransactionalID)
-	if len(*req.TransactionalID) > transactionalIDBytesMax {
-		e = txn.Code(codeInvalidRequest)
-	}
 	if e == txn.OK {
 		var current *txn.Producer
 		if req.Version >= 3 && req.ProducerID != -1 {

@@ -33,6 +33,7 @@ var closeCauses = [reasonCount]string{
 	closedQuota:        "the client has exceeded its produce quota by more than five minutes",
 	closedOverloaded:   "the client's Produce request has waited too long for an overloaded partition",
 	closedSessionEnded: "the session or the client's certificate has expired, or the user or the CA was removed",
+	closedUnencodable:  "the response has a string of more than 32,767 bytes, which the protocol does not allow",
 }
 
 // closeLog logs why the broker closed connections. It is rate-limited, so a client that reconnects in a loop cannot

@@ -25,6 +25,7 @@ const (
 	closedQuota        // the client has reconnected although it has far exceeded its quota
 	closedOverloaded   // a Produce request has waited too long for memory
 	closedOutdated     // the node is cut off, and the client should ask another node
+	closedUnencodable  // a string in the response is too long for the protocol
 	reasonCount
 )
 
@@ -32,6 +33,7 @@ var reasonNames = [reasonCount]string{
 	"client", "idle", "slow_frame", "frame_too_large", "garbage", "unsupported_version",
 	"replies_not_read", "acks0_error", "connection_limit", "network", "drain", "tls_handshake",
 	"not_logged_in", "login_failed", "login_timeout", "session_ended", "quota", "overloaded", "node_cut_off",
+	"response_not_encodable",
 }
 
 // counters holds the live values from which Server.Snapshot builds a Stats.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"os"
+	"strings"
 
 	"dyno/engine/partition"
 	"dyno/engine/replica"
@@ -142,5 +143,8 @@ func message(err error) *string {
 		return nil
 	}
 	s := err.Error()
+	if len(s) > stringBytesMax { // the error repeats a long string of the request
+		s = strings.ToValidUTF8(s[:stringBytesMax], "")
+	}
 	return &s
 }

@@ -197,7 +197,10 @@ func (c *conn) run(k *call) {
 	// ApiVersions always uses the non-flexible header, so that a client can read the response before it knows the
 	// broker's versions (KIP-511).
 	c.wr.begin(k.correlation, resp.IsFlexible() && k.key != keyApiVersions)
-	c.wr.appender(resp.AppendTo)
+	if !c.wr.appender(resp.AppendTo) {
+		c.kill(closedUnencodable)
+		return
+	}
 	c.wr.end()
 }
 

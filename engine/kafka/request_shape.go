@@ -1,5 +1,7 @@
 package kafka
 
+import "math"
+
 // kind is the wire type of one field of a request.
 type kind uint8
 
@@ -31,9 +33,13 @@ type field struct {
 // bytes.
 const elementsMax = 200_000
 
+// stringBytesMax is the length of the longest string in Kafka's protocol. A flexible version has room for a longer
+// string, but Kafka does not read it, and kmsg does not encode it.
+const stringBytesMax = math.MaxInt16
+
 // checkShape reports whether body begins with a complete request of the given shape (field layout), and returns that
-// request. Every length must fit within body, and the number of elements must not exceed elementsMax. As in Kafka,
-// trailing bytes are ignored, because librdkafka sends some.
+// request. Every length must fit within body, no string may exceed stringBytesMax, and the number of elements must not
+// exceed elementsMax. As in Kafka, trailing bytes are ignored, because librdkafka sends some.
 //
 // This check must run before kmsg decodes the request, because kmsg does not limit the number of elements.
 func checkShape(shape []field, version int16, flexible bool, body []byte) (request []byte, ok bool) {
@@ -72,9 +78,9 @@ func (w *shapeWalker) field(f *field) {
 	case kindUUID:
 		w.span(16)
 	case kindString:
-		w.str(w.flexible)
+		w.limitString(w.str(w.flexible))
 	case kindNullString:
-		w.nullable(w.flexible)
+		w.limitString(w.nullable(w.flexible))
 	case kindBytes:
 		w.span(w.size(w.flexible, 4))
 	case kindNullStruct:
@@ -84,6 +90,12 @@ func (w *shapeWalker) field(f *field) {
 		}
 	case kindArray, kindNullArray:
 		w.array(f)
+	}
+}
+
+func (w *shapeWalker) limitString(s []byte) {
+	if len(s) > stringBytesMax {
+		w.fail()
 	}
 }
 

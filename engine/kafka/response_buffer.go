@@ -124,12 +124,20 @@ func (o *out) end() {
 
 // appender lets the append-style encoder f write into the current buffer. It must be called directly after out.begin.
 // The frame's length field is then still in the current buffer, and can be located even if f reallocates that buffer.
-func (o *out) appender(f func([]byte) []byte) {
-	o.chunk = f(o.chunk)
+//
+// The encoders of kmsg return nil if a string exceeds stringBytesMax. appender then removes the frame and returns false.
+func (o *out) appender(f func([]byte) []byte) bool {
+	encoded := f(o.chunk)
+	if encoded == nil {
+		o.chunk, o.size = o.chunk[:o.sizeAt], nil
+		return false
+	}
+	o.chunk = encoded
 	o.size = o.chunk[o.sizeAt:]
 	if cap(o.chunk) <= chunkBytesKept {
 		o.spare = o.chunk
 	}
+	return true
 }
 
 func (o *out) i8(v int8) {

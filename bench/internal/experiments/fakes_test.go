@@ -104,11 +104,10 @@ func TestLongExperimentsOnFakes(t *testing.T) {
 	}
 }
 
-// A repetition is invalid if the child was built with the wrong Raft version. A test binary has no module versions, so
-// it reports "unknown".
+// A repetition is invalid if the child was built with the wrong Raft version.
 func TestRaftVersionIsLookedAt(t *testing.T) {
 	opt := labtest.FakeLab(t, labtest.FakeGood)
-	for version, want := range map[string]string{"unknown": record.OK, "v3.7.": record.Invalid} {
+	for version, want := range map[string]string{"v3.6.": record.OK, "v3.7.": record.Invalid} {
 		b := labtest.BareEnvironment(opt.Child...)
 		if err := measureRaft(t.Context(), b, version, false,
 			raftcell.Spec{SizeBytes: 256, Run: 10 * time.Millisecond}); err != nil {
