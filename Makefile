@@ -31,8 +31,8 @@ unexport GIT_DIR GIT_WORK_TREE GIT_COMMON_DIR GIT_INDEX_FILE GIT_OBJECT_DIRECTOR
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
 ERRCHECK    := github.com/kisielk/errcheck@v1.30.0
 INEFFASSIGN := github.com/gordonklaus/ineffassign@v0.2.0
-COPY_JARS   := org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies
-S3SERVER    := github.com/versity/versitygw/cmd/versitygw@v1.8.0
+COPY_JARS   := org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies
+S3SERVER    := github.com/versity/versitygw/cmd/versitygw@v1.12.0
 
 # Packages that start goroutines or share memory. `make race` tests them.
 CONCURRENT := ./wal/... ./engine/... ./cmd/internal/localcluster ./internal/proc ./loadgen/... ./bench/cell ./bench/counters/replay ./bench/micro \

@@ -21,7 +21,7 @@ import (
 // cluster without Docker. All addresses are in the suite's network namespace.
 const (
 	toxiproxyModule  = "github.com/Shopify/toxiproxy/v2"
-	toxiproxyVersion = "v2.11.0"
+	toxiproxyVersion = "v2.13.0"
 	toxiproxyAddress = "127.0.0.1:8474"
 	composeAddress   = "127.0.0.1:8475"
 	composeCommand   = "compose" // the first argument when the tests run this program as `docker`

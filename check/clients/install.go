@@ -96,7 +96,7 @@ func goClient(dir, name string) *client {
 
 // maven returns the dependencies of Java programs, which are installed into target. The other files are in dir.
 func maven(dir, target, pom string, sources ...string) *dependencies {
-	copyJars := "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies"
+	copyJars := "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies"
 	compile := []string{"javac", "-d", target, "-cp", target + "/*"}
 	for _, name := range sources {
 		compile = append(compile, dir+"/"+name)

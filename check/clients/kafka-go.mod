@@ -1,5 +1,5 @@
 module kafkago
 
-go 1.26.0
+go 1.27.0
 
 require github.com/segmentio/kafka-go v0.4.51

@@ -1,8 +1,8 @@
 module sarama
 
-go 1.26.0
+go 1.27.0
 
 require (
-	github.com/IBM/sarama v1.62.0
+	github.com/IBM/sarama v1.63.0
 	github.com/xdg-go/scram v1.4.1
 )

@@ -52,7 +52,7 @@ var suites = []*suite{
 		preludes: map[string]string{"TestGroupSimple": "TestClient_ProduceLargeMessages"},
 	},
 	{
-		name: "sarama-tests", module: "github.com/IBM/sarama", version: "v1.62.0",
+		name: "sarama-tests", module: "github.com/IBM/sarama", version: "v1.63.0",
 		packages: []string{"."}, tags: "functional", nodes: 5, concurrency: 1, toxiproxy: true,
 		settings: "broker: {auto.create.topics.enable: false, group.initial.rebalance.delay.ms: 0}\n",
 		nodeConfig: func(id int) string {
