@@ -370,14 +370,14 @@ func TestClientAutoCreate(t *testing.T) {
 			t.Errorf("auto-created topic: %+v, %v, want 3 partitions", list, err)
 		}
 		_, err = b.admin().AlterBrokerConfigs(ctx,
-			[]kadm.AlterConfig{{Name: "auto.create.topics.enable", Value: kadm.StringPtr("false")}}, 1)
+			[]kadm.AlterConfig{{Name: "auto.create.topics.enable", Value: new("false")}}, 1)
 		if err != nil {
 			t.Fatal(err)
 		}
 		req := kmsg.NewPtrMetadataRequest()
 		req.AllowAutoTopicCreation = true
 		rt := kmsg.NewMetadataRequestTopic()
-		rt.Topic = kmsg.StringPtr("never")
+		rt.Topic = new("never")
 		req.Topics = append(req.Topics, rt)
 		resp := ask[*kmsg.MetadataResponse](b, b.client(), req)
 		wantCode(t, "metadata request with auto-creation disabled", resp.Topics[0].ErrorCode,

@@ -100,7 +100,7 @@ func observeEffects(t *testing.T, key string, value int) effects {
 		transit = 10 * time.Second
 	}
 	for _, topic := range []string{"log", "table"} {
-		for _, pair := range strings.Fields(usualEffects["log"]) {
+		for pair := range strings.FieldsSeq(usualEffects["log"]) {
 			produce(&kgo.Record{Topic: topic, Key: []byte(pair[:1]), Value: append([]byte(nil), pair[2:]...),
 				Timestamp: time.Now().Add(transit)})
 		}

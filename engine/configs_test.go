@@ -242,7 +242,7 @@ func TestConfigBad(t *testing.T) {
 		rr.ResourceType, rr.ResourceName = kmsg.ConfigResourceTypeTopic, "cfg"
 		for range 2 {
 			rc := kmsg.NewIncrementalAlterConfigsRequestResourceConfig()
-			rc.Name, rc.Value = "retention.ms", kmsg.StringPtr("1")
+			rc.Name, rc.Value = "retention.ms", new("1")
 			rr.Configs = append(rr.Configs, rc)
 		}
 		twice.Resources = append(twice.Resources, rr)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"log/slog"
+	"maps"
 	"math/rand/v2"
 	"os"
 	"path"
@@ -157,9 +158,7 @@ func (w *crashWorld) load(node *Node) (map[uint64]ids.Offset, *vfs.Mem) {
 	}
 	w.mu.Lock()
 	acked := make(map[uint64]ids.Offset, len(w.acked))
-	for k, v := range w.acked {
-		acked[k] = v
-	}
+	maps.Copy(acked, w.acked)
 	w.mu.Unlock()
 	cut := w.disk.PowerCut(cutSeed)
 	close(stop)

@@ -19,7 +19,7 @@ func TestRestoring(t *testing.T) {
 		alter := func(topic string, op kadm.IncrementalOp) error {
 			t.Helper()
 			res, err := b.admin().AlterTopicConfigs(testCtx(t),
-				[]kadm.AlterConfig{{Op: op, Name: metadata.RestoreKey, Value: kadm.StringPtr("x")}}, topic)
+				[]kadm.AlterConfig{{Op: op, Name: metadata.RestoreKey, Value: new("x")}}, topic)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -44,7 +44,7 @@ func TestRestoring(t *testing.T) {
 			t.Errorf("retention is active during a restore: %+v", s)
 		}
 		all, err := b.admin().AlterTopicConfigsState(testCtx(t),
-			[]kadm.AlterConfig{{Name: "retention.ms", Value: kadm.StringPtr("2")}}, "t")
+			[]kadm.AlterConfig{{Name: "retention.ms", Value: new("2")}}, "t")
 		if err != nil || all[0].Err != nil {
 			t.Fatal(err, all)
 		}

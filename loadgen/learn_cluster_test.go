@@ -21,7 +21,7 @@ import (
 // create creates topics with the given configs, each of which is KEY=VALUE.
 func (l *learnLab) create(partitions int32, configs string, topics ...string) {
 	all := map[string]*string{}
-	for _, config := range strings.Fields(configs) {
+	for config := range strings.FieldsSeq(configs) {
 		key, value, _ := strings.Cut(config, "=")
 		all[key] = &value
 	}

@@ -154,8 +154,7 @@ func checkBitFlip(m *vfs.Mem, d *load, rng *rand.Rand) error {
 	flip(m, name, pos, byte(1)<<rng.IntN(8))
 	l, err := wal.Open(small(m, "/data/wal"))
 	if err != nil {
-		var de *wal.DamageError
-		if !errors.As(err, &de) {
+		if _, ok := errors.AsType[*wal.DamageError](err); !ok {
 			return fmt.Errorf("open returned %w, which does not locate the corruption", err)
 		}
 		return nil

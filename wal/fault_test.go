@@ -232,7 +232,7 @@ func TestDiskFull(t *testing.T) {
 			Done: func(err error) { done <- err }}))
 		return <-done
 	}
-	for k := uint64(0); k < 3; k++ {
+	for k := range uint64(3) {
 		must(t, reserve(entry(1, i+k, 1, 9000))) // overflows into the reserve
 	}
 	if err := do(l, entry(2, 1, 1, 1)); !errors.Is(err, wal.ErrDiskFull) {

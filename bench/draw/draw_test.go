@@ -80,7 +80,7 @@ func parsed(t *testing.T, svg string) map[string]int {
 			counts[e.Name.Local]++
 			for _, a := range e.Attr {
 				if a.Name.Local == "class" {
-					for _, c := range strings.Fields(a.Value) {
+					for c := range strings.FieldsSeq(a.Value) {
 						counts["."+c]++
 					}
 				}

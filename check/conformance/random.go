@@ -155,12 +155,12 @@ func (g generator) mutate(st *step) (*step, error) {
 // changes returns the possible mutations of t, which describes a struct. Each mutation changes one field of that struct
 // or of a nested struct.
 func (g generator) changes(of reflect.Type, t tree) (list []func()) {
-	for i := range of.NumField() {
-		name, typ := of.Field(i).Name, of.Field(i).Type
+	for field := range of.Fields() {
+		name, typ := field.Name, field.Type
 		if fixed[name] {
 			continue
 		}
-		list = append(list, func() { t[name] = g.unusual(name, of.Field(i).Type, t[name]) })
+		list = append(list, func() { t[name] = g.unusual(name, field.Type, t[name]) })
 		if payloads[name] != nil && typ == reflect.TypeFor[[]byte]() {
 			typ = payloads[name]
 		}

@@ -130,7 +130,7 @@ func removeNetLab(name string) (errs []error) {
 		if err != nil {
 			errs = append(errs, fmt.Errorf("processes in %s: %w", ns, err))
 		}
-		for _, s := range strings.Fields(string(pids)) {
+		for s := range strings.FieldsSeq(string(pids)) {
 			if pid, err := strconv.Atoi(s); err == nil {
 				_ = syscall.Kill(pid, syscall.SIGKILL) // the process may already have exited
 			}

@@ -21,7 +21,7 @@ func TestRestoreKeepsRetention(t *testing.T) {
 		c.topic("t", 1, nil)
 		c.produce("t", 0, 1)
 		c.take(place(t, dir))
-		hour := []kadm.AlterConfig{{Name: "log.retention.ms", Value: kadm.StringPtr("3600000")}}
+		hour := []kadm.AlterConfig{{Name: "log.retention.ms", Value: new("3600000")}}
 		if _, err := c.admin().AlterBrokerConfigs(soon(t), hour); err != nil {
 			t.Fatal(err)
 		}

@@ -441,7 +441,7 @@ func (r *restoreJob) retention(ctx context.Context, t *Topic) (ops []kadm.AlterC
 			keep))
 	}
 	for _, key := range slices.Sorted(maps.Keys(set)) {
-		ops = append(ops, kadm.AlterConfig{Op: kadm.SetConfig, Name: key, Value: kadm.StringPtr(set[key])})
+		ops = append(ops, kadm.AlterConfig{Op: kadm.SetConfig, Name: key, Value: new(set[key])})
 	}
 	return ops, nil
 }

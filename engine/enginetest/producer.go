@@ -103,8 +103,8 @@ func (p *producer) create() *sentBatch {
 // number returns the batch number that producer.create encoded in a batch.
 func number(data []byte) (n int64) {
 	t := string(data[headerBytes:])
-	if i := strings.Index(t, numberAt); i >= 0 {
-		for _, c := range t[i+1:] {
+	if _, after, ok := strings.Cut(t, numberAt); ok {
+		for _, c := range after {
 			if c < '0' || c > '9' {
 				break
 			}

@@ -146,7 +146,7 @@ func (s *transcript) list(key string) (nodes []*Node) {
 	if text == "all" {
 		return s.c.Nodes()
 	}
-	for _, part := range strings.Split(text, ",") {
+	for part := range strings.SplitSeq(text, ",") {
 		n, err := strconv.Atoi(part)
 		if err != nil || n < 1 || n > len(s.c.Nodes()) {
 			s.d.Fatalf(s.t, "%s=%s: no such node", key, text)

@@ -92,7 +92,7 @@ func (c *conn) metadata(req *kmsg.MetadataRequest) *kmsg.MetadataResponse {
 	}
 	b := c.srv.cfg.Backend
 	cl := c.cluster()
-	resp.ClusterID = kmsg.StringPtr(cl.ID)
+	resp.ClusterID = new(cl.ID)
 	resp.ControllerID = orNone(cl.Controller)
 	some := slices.ContainsFunc(cl.Brokers, func(br Broker) bool { return !br.Fenced })
 	for _, br := range cl.Brokers {
@@ -226,7 +226,7 @@ const (
 
 func topicMetadata(t Topic) kmsg.MetadataResponseTopic {
 	rt := kmsg.NewMetadataResponseTopic()
-	rt.Topic = kmsg.StringPtr(t.Name)
+	rt.Topic = new(t.Name)
 	rt.TopicID = t.ID
 	rt.IsInternal = t.Internal
 	rt.AuthorizedOperations = noOperations

@@ -90,7 +90,7 @@ func handleDeleteTopics(c *conn, r kmsg.Request) kmsg.Response {
 		rt.ErrorCode = c.fail(codeOfTopic(res.Err, withID))
 		rt.ErrorMessage = message(res.Err)
 		if rt.Topic == nil && req.Version < 6 {
-			rt.Topic = kmsg.StringPtr("")
+			rt.Topic = new("")
 		}
 		resp.Topics = append(resp.Topics, rt)
 	}

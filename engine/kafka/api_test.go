@@ -16,8 +16,6 @@ import (
 	"dyno/engine/ids"
 )
 
-func str(s string) *string { return &s }
-
 // requests returns one populated request of every API for topic t.
 func requests(t *fakeTopic) []kmsg.Request {
 	lo := kmsg.NewPtrListOffsetsRequest()
@@ -31,7 +29,7 @@ func requests(t *fakeTopic) []kmsg.Request {
 
 	md := kmsg.NewPtrMetadataRequest()
 	mt := kmsg.NewMetadataRequestTopic()
-	mt.Topic = str(t.name)
+	mt.Topic = new(t.name)
 	md.Topics = append(md.Topics, mt)
 
 	av := kmsg.NewPtrApiVersionsRequest()
@@ -41,14 +39,14 @@ func requests(t *fakeTopic) []kmsg.Request {
 	nt := kmsg.NewCreateTopicsRequestTopic()
 	nt.Topic, nt.NumPartitions, nt.ReplicationFactor = "made", 2, 1
 	nc := kmsg.NewCreateTopicsRequestTopicConfig()
-	nc.Name, nc.Value = "retention.ms", str("5")
+	nc.Name, nc.Value = "retention.ms", new("5")
 	nt.Configs = append(nt.Configs, nc)
 	ct.Topics, ct.ValidateOnly, ct.TimeoutMillis = append(ct.Topics, nt), true, 1000
 
 	dt := kmsg.NewPtrDeleteTopicsRequest()
 	dt.TopicNames = []string{"gone"}
 	dd := kmsg.NewDeleteTopicsRequestTopic()
-	dd.Topic = str("gone")
+	dd.Topic = new("gone")
 	dt.Topics, dt.TimeoutMillis = append(dt.Topics, dd), 1000
 
 	all := append(requestsAbout(t), lo, md, av, ct, dt, kmsg.NewPtrDescribeClusterRequest(),
@@ -61,16 +59,16 @@ func requests(t *fakeTopic) []kmsg.Request {
 func requestsForDisabled() []kmsg.Request {
 	return []kmsg.Request{
 		&kmsg.SASLHandshakeRequest{Mechanism: "PLAIN"}, &kmsg.SASLAuthenticateRequest{SASLAuthBytes: []byte("x")},
-		&kmsg.DescribeACLsRequest{ResourceName: str("t"), Principal: str("User:a")},
+		&kmsg.DescribeACLsRequest{ResourceName: new("t"), Principal: new("User:a")},
 		&kmsg.CreateACLsRequest{Creations: []kmsg.CreateACLsRequestCreation{{ResourceName: "t", Host: "*"}}},
-		&kmsg.DeleteACLsRequest{Filters: []kmsg.DeleteACLsRequestFilter{{Host: str("*")}}},
+		&kmsg.DeleteACLsRequest{Filters: []kmsg.DeleteACLsRequestFilter{{Host: new("*")}}},
 		&kmsg.CreateDelegationTokenRequest{Renewers: []kmsg.CreateDelegationTokenRequestRenewer{{PrincipalName: "a"}}},
 		&kmsg.RenewDelegationTokenRequest{HMAC: []byte("x")}, &kmsg.ExpireDelegationTokenRequest{HMAC: []byte("x")},
 		&kmsg.DescribeDelegationTokenRequest{Owners: []kmsg.DescribeDelegationTokenRequestOwner{{PrincipalName: "a"}}},
-		&kmsg.DescribeClientQuotasRequest{Components: []kmsg.DescribeClientQuotasRequestComponent{{Match: str("a")}}},
+		&kmsg.DescribeClientQuotasRequest{Components: []kmsg.DescribeClientQuotasRequestComponent{{Match: new("a")}}},
 		&kmsg.DescribeUserSCRAMCredentialsRequest{Users: []kmsg.DescribeUserSCRAMCredentialsRequestUser{{Name: "a"}}},
 		&kmsg.AlterClientQuotasRequest{Entries: []kmsg.AlterClientQuotasRequestEntry{{
-			Entity: []kmsg.AlterClientQuotasRequestEntryEntity{{Type: "user", Name: str("a")}},
+			Entity: []kmsg.AlterClientQuotasRequestEntryEntity{{Type: "user", Name: new("a")}},
 			Ops:    []kmsg.AlterClientQuotasRequestEntryOp{{Key: "producer_byte_rate", Value: 1000}}}}},
 		&kmsg.AlterUserSCRAMCredentialsRequest{
 			Deletions: []kmsg.AlterUserSCRAMCredentialsRequestDeletion{{Name: "a", Mechanism: 1}},
@@ -82,9 +80,9 @@ func requestsForDisabled() []kmsg.Request {
 		&kmsg.AddOffsetsToTxnRequest{TransactionalID: "x", Group: "g"}, &kmsg.EndTxnRequest{TransactionalID: "x"},
 		&kmsg.WriteTxnMarkersRequest{Markers: []kmsg.WriteTxnMarkersRequestMarker{
 			{Topics: []kmsg.WriteTxnMarkersRequestMarkerTopic{{Topic: "t", Partitions: []int32{0}}}}}},
-		&kmsg.TxnOffsetCommitRequest{TransactionalID: "x", Group: "g", InstanceID: str("i"),
+		&kmsg.TxnOffsetCommitRequest{TransactionalID: "x", Group: "g", InstanceID: new("i"),
 			Topics: []kmsg.TxnOffsetCommitRequestTopic{
-				{Topic: "t", Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Metadata: str("m")}}}}},
+				{Topic: "t", Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Metadata: new("m")}}}}},
 		&kmsg.DescribeProducersRequest{
 			Topics: []kmsg.DescribeProducersRequestTopic{{Topic: "t", Partitions: []int32{0}}}},
 		&kmsg.DescribeTransactionsRequest{TransactionalIDs: []string{"x"}},
@@ -130,7 +128,7 @@ func requestsAbout(t *fakeTopic) []kmsg.Request {
 	acr := kmsg.NewIncrementalAlterConfigsRequestResource()
 	acr.ResourceType, acr.ResourceName = kmsg.ConfigResourceTypeTopic, t.name
 	acc := kmsg.NewIncrementalAlterConfigsRequestResourceConfig()
-	acc.Name, acc.Value = "retention.ms", str("7")
+	acc.Name, acc.Value = "retention.ms", new("7")
 	acr.Configs = append(acr.Configs, acc)
 	ac.Resources = append(ac.Resources, acr)
 
@@ -274,7 +272,7 @@ func TestKadm(t *testing.T) {
 	_, n, addr := start(t)
 	adm := kadm.NewClient(client(t, addr))
 	ctx := within(t, 10*time.Second)
-	made, err := adm.CreateTopics(ctx, 3, 1, map[string]*string{"retention.ms": str("9")}, "a", "b")
+	made, err := adm.CreateTopics(ctx, 3, 1, map[string]*string{"retention.ms": new("9")}, "a", "b")
 	if err != nil || made["a"].Err != nil || made["a"].NumPartitions != 3 || made["a"].ID == (kadm.TopicID{}) {
 		t.Fatalf("create: %v %+v", err, made)
 	}
@@ -289,7 +287,7 @@ func TestKadm(t *testing.T) {
 	if r, _ := adm.CreateTopic(ctx, 1, 3, nil, "c"); !errors.Is(r.Err, kerr.InvalidReplicationFactor) {
 		t.Errorf("replication factor above brokers: %v", r.Err)
 	}
-	unknownKey := map[string]*string{"no.such.key": str("1")}
+	unknownKey := map[string]*string{"no.such.key": new("1")}
 	if r, _ := adm.CreateTopic(ctx, 1, 1, unknownKey, "c"); !errors.Is(r.Err, kerr.InvalidConfig) {
 		t.Errorf("unknown config: %v", r.Err)
 	}
@@ -312,7 +310,7 @@ func TestKadm(t *testing.T) {
 	if o, _ := starts.Lookup("a", 1); o.Offset != 3 {
 		t.Errorf("start offset %+v", o)
 	}
-	alter := []kadm.AlterConfig{{Op: kadm.SetConfig, Name: "retention.ms", Value: str("77")}}
+	alter := []kadm.AlterConfig{{Op: kadm.SetConfig, Name: "retention.ms", Value: new("77")}}
 	if r, err := adm.AlterTopicConfigs(ctx, alter, "a"); err != nil || r[0].Err != nil {
 		t.Errorf("alter: %v %+v", err, r)
 	}
@@ -502,8 +500,8 @@ func TestInitProducerID(t *testing.T) {
 		got  *kmsg.InitProducerIDResponse
 		want code
 	}{
-		"transactional": {ask(str("tx"), -1, -1), codeUnsupportedVersion},
-		"empty":         {ask(str(""), -1, -1), codeInvalidRequest},
+		"transactional": {ask(new("tx"), -1, -1), codeUnsupportedVersion},
+		"empty":         {ask(new(""), -1, -1), codeInvalidRequest},
 		"id, no epoch":  {ask(nil, 5, -1), codeInvalidRequest},
 		"epoch, no id":  {ask(nil, -1, 5), codeInvalidRequest},
 	} {

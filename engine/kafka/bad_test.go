@@ -113,7 +113,7 @@ func TestTruncated(t *testing.T) {
 	md.SetVersion(9)
 	first := frame(md, 1)
 	whole := append(bytes.Clone(first), frame(produceTo(9, topic, 0, 1, batch(1, 1, -1, -1, -1)), 2)...)
-	for cut := 0; cut < len(whole); cut++ {
+	for cut := range whole {
 		c := dial(t, addr)
 		c.write(whole[:cut])
 		_ = c.nc.(*net.TCPConn).CloseWrite()

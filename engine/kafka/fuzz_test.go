@@ -111,7 +111,7 @@ func FuzzProduceDecode(f *testing.F) {
 		f.Add(v, req.AppendTo(nil))
 		req.Topics = append(req.Topics, req.Topics[0])
 		req.Topics[1].Partitions = append(req.Topics[1].Partitions, req.Topics[1].Partitions[0])
-		req.TransactionID = str("tx")
+		req.TransactionID = new("tx")
 		f.Add(v, req.AppendTo(nil))
 	}
 	f.Fuzz(func(t *testing.T, version int16, body []byte) {

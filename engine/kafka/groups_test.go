@@ -55,7 +55,7 @@ func withGroups(t testing.TB) func(*Config) {
 // requestsOfGroups returns one request of each group API.
 func requestsOfGroups(t *fakeTopic) []kmsg.Request {
 	offset := kmsg.NewOffsetCommitRequestTopicPartition()
-	offset.Offset, offset.Metadata = 5, str("m")
+	offset.Offset, offset.Metadata = 5, new("m")
 	commit := kmsg.NewPtrOffsetCommitRequest()
 	commit.Group, commit.Topics = "alone",
 		[]kmsg.OffsetCommitRequestTopic{{Topic: t.name, Partitions: []kmsg.OffsetCommitRequestTopicPartition{offset}}}
@@ -70,12 +70,12 @@ func requestsOfGroups(t *fakeTopic) []kmsg.Request {
 	join.Group, join.MemberID, join.ProtocolType, join.SessionTimeoutMillis = "g", "nobody", "consumer", 10_000
 	join.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: []byte{1}}}
 	sync := kmsg.NewPtrSyncGroupRequest()
-	sync.Group, sync.MemberID, sync.ProtocolType, sync.Protocol = "g", "nobody", str("consumer"), str("range")
+	sync.Group, sync.MemberID, sync.ProtocolType, sync.Protocol = "g", "nobody", new("consumer"), new("range")
 	sync.GroupAssignment = []kmsg.SyncGroupRequestGroupAssignment{{MemberID: "nobody", MemberAssignment: []byte{1}}}
 	beat, leave := kmsg.NewPtrHeartbeatRequest(), kmsg.NewPtrLeaveGroupRequest()
 	beat.Group, beat.MemberID = "g", "nobody"
 	leave.Group, leave.MemberID, leave.Members = "g", "nobody",
-		[]kmsg.LeaveGroupRequestMember{{MemberID: "nobody", Reason: str("tired")}}
+		[]kmsg.LeaveGroupRequestMember{{MemberID: "nobody", Reason: new("tired")}}
 	describe, list := kmsg.NewPtrDescribeGroupsRequest(), kmsg.NewPtrListGroupsRequest()
 	describe.Groups, describe.IncludeAuthorizedOperations = []string{"alone"}, true
 	list.StatesFilter, list.TypesFilter = []string{"Empty"}, []string{"classic"}

@@ -246,7 +246,7 @@ func TestDecodedRequestsCountMore(t *testing.T) {
 		many := kmsg.NewPtrMetadataRequest()
 		many.SetVersion(9)
 		for range 4000 {
-			many.Topics = append(many.Topics, kmsg.MetadataRequestTopic{Topic: kmsg.StringPtr("")})
+			many.Topics = append(many.Topics, kmsg.MetadataRequestTopic{Topic: new("")})
 		}
 		go func() {
 			for i := range 10 {
@@ -276,7 +276,7 @@ func TestMuchBehindAPoll(t *testing.T) {
 		many := kmsg.NewPtrMetadataRequest()
 		many.SetVersion(9)
 		for range 4000 {
-			many.Topics = append(many.Topics, kmsg.MetadataRequestTopic{Topic: kmsg.StringPtr("")})
+			many.Topics = append(many.Topics, kmsg.MetadataRequestTopic{Topic: new("")})
 		}
 		for i := range 10 {
 			if _, err := c.nc.Write(frame(many, int32(i+2))); err != nil {

@@ -125,7 +125,7 @@ func (o *out) end() {
 // appender lets the append-style encoder f write into the current buffer. It must be called directly after out.begin.
 // The frame's length field is then still in the current buffer, and can be located even if f reallocates that buffer.
 //
-// The encoders of kmsg return nil if a string exceeds stringBytesMax. appender then removes the frame and returns false.
+// An encoder of kmsg returns nil if a string exceeds stringBytesMax. appender then drops the frame and returns false.
 func (o *out) appender(f func([]byte) []byte) bool {
 	encoded := f(o.chunk)
 	if encoded == nil {

@@ -98,7 +98,7 @@ func (s *stage) run(t *testing.T, d *datadriven.TestData) string {
 	switch d.Cmd {
 	case "propose":
 		var out []string
-		for _, l := range strings.Split(d.Input, "\n") {
+		for l := range strings.SplitSeq(d.Input, "\n") {
 			out = append(out, s.line(l))
 			out, s.changes = append(out, s.changes...), nil
 		}
@@ -182,7 +182,7 @@ func (s *stage) view(d *datadriven.TestData) View {
 			}
 		}
 	}
-	for _, l := range strings.Split(d.Input, "\n") {
+	for l := range strings.SplitSeq(d.Input, "\n") {
 		if k, val, ok := strings.Cut(l, "="); ok {
 			v.Static[k] = val
 		}

@@ -56,7 +56,7 @@ func checkAddr(what, addr string) error {
 	if err := checkText(what+" address", addr, 0); err != nil {
 		return err
 	}
-	if i := strings.LastIndexByte(addr, ':'); i < 0 || !isPort(addr[i+1:]) {
+	if _, port, found := strings.CutLast(addr, ":"); !found || !isPort(port) {
 		return fmt.Errorf("%w: %s address %q: want host:port", ErrInvalidRecord, what, addr)
 	}
 	return nil

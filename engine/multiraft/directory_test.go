@@ -69,7 +69,7 @@ func TestDirectoryRace(t *testing.T) {
 				default:
 				}
 				for topic := range 8 {
-					for p := ids.Partition(0); p < 4; p++ {
+					for p := range ids.Partition(4) {
 						for _, v := range []*value{
 							d.ByID(topicID(uint64(topic)), p), d.ByName(fmt.Sprint("t", topic), p),
 						} {
@@ -85,7 +85,7 @@ func TestDirectoryRace(t *testing.T) {
 	}
 	for round := range 300 {
 		for topic := range 8 {
-			for p := ids.Partition(0); p < 4; p++ {
+			for p := range ids.Partition(4) {
 				if round%2 == 0 {
 					d.Put(topicID(uint64(topic)), fmt.Sprint("t", topic), p, &value{topic, p})
 				} else if topic != 0 || p != 0 {

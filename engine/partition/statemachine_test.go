@@ -27,7 +27,7 @@ func TestStampApplyRead(t *testing.T) {
 	if o := l.p.Offsets(); o != (Offsets{LogStart: 0, LastStable: 15, HighWatermark: 15, LogEnd: 15}) {
 		t.Fatalf("offsets %+v", o)
 	}
-	for at := ids.Offset(0); at < 15; at++ {
+	for at := range ids.Offset(15) {
 		res, err := l.p.Read(ReadArgs{Offset: at, MaxBytes: 1 << 20})
 		if err != nil {
 			t.Fatal(err)

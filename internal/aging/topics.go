@@ -47,7 +47,7 @@ func (l *Load) createTopic(ctx context.Context, t *topic) error {
 	configs := t.configs()
 	for _, name := range slices.Sorted(maps.Keys(configs)) {
 		asked.Configs = append(asked.Configs,
-			kmsg.CreateTopicsRequestTopicConfig{Name: name, Value: kmsg.StringPtr(configs[name])})
+			kmsg.CreateTopicsRequestTopicConfig{Name: name, Value: new(configs[name])})
 	}
 	req := kmsg.CreateTopicsRequest{TimeoutMillis: requestTimeoutMS, Topics: []kmsg.CreateTopicsRequestTopic{asked}}
 	return l.retry(ctx, func(ctx context.Context) error {

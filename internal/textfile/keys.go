@@ -24,8 +24,7 @@ func Keys(v any) []Key {
 
 func keysOf(t reflect.Type, above string) []Key {
 	var out []Key
-	for i := range t.NumField() {
-		f := t.Field(i)
+	for f := range t.Fields() {
 		if isInline(f) {
 			out = append(out, keysOf(f.Type, above)...)
 			continue

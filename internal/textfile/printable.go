@@ -23,7 +23,7 @@ func PrintableLine(text string) string { return strings.Join(strings.Fields(Prin
 
 // Wrap breaks text into lines of at most the given number of letters. A longer word gets its own line.
 func Wrap(text string, letters float64) (lines []string) {
-	for _, word := range strings.Fields(text) {
+	for word := range strings.FieldsSeq(text) {
 		if last := len(lines) - 1; last >= 0 && float64(len(lines[last])+1+len(word)) <= letters {
 			lines[last] += " " + word
 		} else {

@@ -90,7 +90,7 @@ func runWorkflow(t *testing.T, r *gittest.Repo, event, code string) (output stri
 		env, values["env."+name] = append(env, name+"="+value), value
 	}
 	evaluate := func(expression string) (value string) {
-		for _, word := range strings.Fields(expression) {
+		for word := range strings.FieldsSeq(expression) {
 			value = cmp.Or(value, values[word])
 		}
 		return value

@@ -95,10 +95,9 @@ func runClusters(ctx context.Context, opt lab.Options, cfg *Comparison) (_ *conc
 	if err == nil {
 		err = env.confirm(ctx)
 	}
-	var early earlyEnd
 	if err != nil && ctx.Err() != nil {
 		err = fmt.Errorf("interrupted (%w)", ctx.Err())
-	} else if errors.As(err, &early) {
+	} else if early, ok := errors.AsType[earlyEnd](err); ok {
 		end, err = early.End, nil
 	}
 	return s.publishClusters(led, end, errors.Join(err, env.close(ctx)))

@@ -33,7 +33,7 @@ func runInFakeLab(t *testing.T, name string, cfg lab.ExperimentConfig) *record.R
 func measuredOnce(t *testing.T, run *record.Run, values map[string]string) {
 	t.Helper()
 	for arm, names := range values {
-		for _, name := range strings.Fields(names) {
+		for name := range strings.FieldsSeq(names) {
 			if vs := run.Arm(arm).Values(name); len(vs) != 1 {
 				t.Errorf("%s has %d values of %s", arm, len(vs), name)
 			}

@@ -173,7 +173,7 @@ func PSI(of, figure string) float64 {
 
 func cpuField(name string) string {
 	raw, _ := os.ReadFile("/proc/cpuinfo")
-	for _, l := range strings.Split(string(raw), "\n") {
+	for l := range strings.SplitSeq(string(raw), "\n") {
 		if key, value, ok := strings.Cut(l, ":"); ok && strings.TrimSpace(key) == name {
 			return strings.TrimSpace(value)
 		}
@@ -237,7 +237,7 @@ func mountLine(text, device string) (kind, options string, ok bool) {
 		return "", "", false
 	}
 	var kept []string
-	for _, option := range strings.Split(head[5]+","+tail[2], ",") {
+	for option := range strings.SplitSeq(head[5]+","+tail[2], ",") {
 		if key, value, has := strings.Cut(option, "="); has && strings.Contains(value, "/") {
 			option = key + "=…" // results are public, so omit paths such as those of overlay layers
 		}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"html"
 	"io"
+	"maps"
 	"os"
 	"path/filepath"
 	"strings"
@@ -58,9 +59,7 @@ func edit(t *testing.T, dir, name string, fields map[string]any) {
 	if err := json.Unmarshal([]byte(read(t, dir, name)), &all); err != nil {
 		t.Fatal(err)
 	}
-	for key, v := range fields {
-		all[key] = v
-	}
+	maps.Copy(all, fields)
 	raw, err := json.Marshal(all)
 	if err != nil {
 		t.Fatal(err)

@@ -174,7 +174,7 @@ func repeatComparison(run *record.Run) (lines []string) {
 func repeatSearch(run *record.Run) string {
 	line := "bin/dyno maxrate"
 	if slo, ok := run.Config["slo"].(string); ok {
-		for _, bound := range strings.Split(slo, ",") {
+		for bound := range strings.SplitSeq(slo, ",") {
 			line += " --slo " + strings.Replace(bound, "<=", "=", 1)
 		}
 	}

@@ -77,7 +77,7 @@ func (s Sustained) Quota(ctx context.Context, b *lab.CellEnv, limit, rate float6
 // setQuota limits the bytes/s that greedyUser may produce, and the bytes/s that it may fetch.
 func (t *testbed) setQuota(ctx context.Context, limit float64) error {
 	done, err := t.admin.AlterClientQuotas(ctx, []kadm.AlterClientQuotaEntry{{
-		Entity: kadm.ClientQuotaEntity{{Type: "user", Name: kadm.StringPtr(greedyUser)}},
+		Entity: kadm.ClientQuotaEntity{{Type: "user", Name: new(greedyUser)}},
 		Ops: []kadm.AlterClientQuotaOp{
 			{Key: "producer_byte_rate", Value: limit}, {Key: "consumer_byte_rate", Value: limit}},
 	}})

@@ -192,12 +192,12 @@ func (t *testbed) createTopic(ctx context.Context, name string, retentionBytes i
 	// Set the delete delay on the topic. A broker-wide delay of 0 would make Kafka poll for deleted topics every
 	// millisecond.
 	configs := map[string]*string{
-		"retention.bytes":      kadm.StringPtr(strconv.FormatInt(retentionBytes, 10)),
-		"segment.bytes":        kadm.StringPtr(strconv.FormatInt(t.SegmentBytes, 10)),
-		"file.delete.delay.ms": kadm.StringPtr("0"),
+		"retention.bytes":      new(strconv.FormatInt(retentionBytes, 10)),
+		"segment.bytes":        new(strconv.FormatInt(t.SegmentBytes, 10)),
+		"file.delete.delay.ms": new("0"),
 	}
 	if t.Compacted {
-		configs["cleanup.policy"] = kadm.StringPtr("compact")
+		configs["cleanup.policy"] = new("compact")
 	}
 	if _, err := t.admin.CreateTopic(ctx, int32(t.Partitions), int16(t.Nodes), configs, name); err != nil {
 		return fmt.Errorf("create topic %s with %d partitions: %w", name, t.Partitions, err)

@@ -64,8 +64,7 @@ func Refusal(err error) error { return refusal{err} }
 
 // topicError wraps the error of a failed topic operation. The optional last argument is the broker's error message.
 func topicError(what string, err error, words ...string) error {
-	var answered *kerr.Error
-	if !errors.As(err, &answered) {
+	if _, ok := errors.AsType[*kerr.Error](err); !ok {
 		return fmt.Errorf("%w: %s: %w", ErrUnreachable, what, err)
 	}
 	if said := cmp.Or(words...); said != "" {

@@ -168,7 +168,7 @@ func (t *Topics) remove(ctx context.Context, topic *Topic, timeout time.Duration
 // deleteOnce sends one DeleteTopics request and returns the broker's throttle time.
 func (t *Topics) deleteOnce(ctx context.Context, name string) (wait time.Duration, err error) {
 	topic, req := kmsg.NewDeleteTopicsRequestTopic(), kmsg.NewPtrDeleteTopicsRequest()
-	topic.Topic = kmsg.StringPtr(name)
+	topic.Topic = new(name)
 	req.TimeoutMillis, req.TopicNames = int32(topicRequestMax.Milliseconds()), []string{name}
 	req.Topics = append(req.Topics, topic)
 	resp, err := req.RequestWith(ctx, t.cl)

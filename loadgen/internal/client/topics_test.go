@@ -161,7 +161,7 @@ func TestOneBrokerDown(t *testing.T) {
 				b.NodeID, b.Host, b.Port = node, host, int32(n)
 				resp.Brokers = append(resp.Brokers, b)
 			}
-			topic.Topic, topic.TopicID = kmsg.StringPtr("t"), id
+			topic.Topic, topic.TopicID = new("t"), id
 			for i := range int32(4) {
 				p := kmsg.NewMetadataResponseTopicPartition()
 				p.Partition, p.LeaderEpoch, p.Replicas, p.ISR = i, 0, []int32{0, 7}, []int32{0}

@@ -62,7 +62,7 @@ func broker(t *simtest.T, mechanism string, judge judge, opts ...kfake.Opt) (*kf
 		answer, refused := judge(req.SASLAuthBytes)
 		resp.SASLAuthBytes = answer
 		if refused != nil {
-			resp.ErrorCode, resp.ErrorMessage = kerr.SaslAuthenticationFailed.Code, kmsg.StringPtr(refused.Error())
+			resp.ErrorCode, resp.ErrorMessage = kerr.SaslAuthenticationFailed.Code, new(refused.Error())
 		} else if len(answer) == 0 || mechanism != "OAUTHBEARER" {
 			logins.Add(1)
 		}

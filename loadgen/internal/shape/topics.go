@@ -49,7 +49,7 @@ func (t *Topics) Add(text string) error {
 	}
 	var topic Topic
 	var names []string
-	for _, property := range strings.Fields(properties) {
+	for property := range strings.FieldsSeq(properties) {
 		name, value, _ := strings.Cut(property, "=")
 		if value == "" || slices.Contains(names, name) {
 			return fmt.Errorf("topic %d: %q: want NAME=VALUE without spaces, and each name only once", number, property)
