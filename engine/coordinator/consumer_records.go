@@ -178,6 +178,11 @@ func (s *Shard) loadConsumer(kind int, key, value []byte) error {
 	if v.Classic != nil && len(v.Classic.Protocols) == 0 {
 		return fmt.Errorf("%w: classic member %q of group %q has no protocol", errRecord, id, g.name)
 	}
+	if len(id) > stringBytesMax { // An older dyno accepted this id, but no request can name it any more.
+		put(&g.dropped, id, true)
+		return nil
+	}
+	v.shortenStrings()
 	m := &consumer{id: id, instance: v.Instance, rack: v.Rack, client: v.Client, names: v.Names, regex: v.Regex,
 		assignor: v.Assignor, rebalance: time.Duration(v.RebalanceMS) * time.Millisecond, epoch: v.Epoch,
 		previous: v.Previous, away: v.Away, held: restorePartitions(v.Held), revoking: restorePartitions(v.Revoking),

@@ -19,3 +19,23 @@ func shorten(s string, n int) string {
 
 // errorMessage returns a text as the error message of a response. The text may repeat a long string of the request.
 func errorMessage(text string) *string { return new(shorten(text, stringBytesMax)) }
+
+// shortenStrings cuts each string of a loaded member to stringBytesMax. An older dyno accepted longer strings, and JSON
+// replaces each byte that is not valid UTF-8 with three bytes.
+func (v *savedConsumer) shortenStrings() {
+	cut := func(s *string) { *s = shorten(*s, stringBytesMax) }
+	cut(&v.Rack)
+	cut(&v.Client.ID)
+	cut(&v.Regex)
+	if v.Instance != nil {
+		cut(v.Instance)
+	}
+	for i := range v.Names {
+		cut(&v.Names[i])
+	}
+	if v.Classic != nil {
+		for i := range v.Classic.Protocols {
+			cut(&v.Classic.Protocols[i].Name)
+		}
+	}
+}

@@ -8,6 +8,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"dyno/engine/ids"
 )
 
 var longestString = strings.Repeat("m", stringBytesMax)
@@ -83,6 +85,48 @@ func TestErrorsAboutLongNamesCanBeEncoded(t *testing.T) {
 			if message == nil || len(*message) != stringBytesMax {
 				t.Errorf("message %d is missing, or was not cut to the limit", i)
 			}
+		}
+	})
+}
+
+// growingString fits into a request, but JSON stores it with three times as many bytes.
+var growingString = strings.Repeat("\xff", stringBytesMax/2)
+
+func TestLoadedConsumersCanBeDescribed(t *testing.T) {
+	inBubble(t, func(b *bench) {
+		m := consumer{instance: &growingString, rack: growingString, client: Client{ID: growingString},
+			names: []string{growingString}, regex: growingString}
+		w := newBatch(1)
+		w.add(epochKey("g"), encode(savedEpoch{Epoch: 1}))
+		w.add(consumerKey("g", "m"), m.record())
+		w.add(consumerKey("g", longestString+"m"), new(consumer).record())
+		if err := b.log.Append(w.bytes(), func(ids.Offset, error) {}); err != nil {
+			t.Fatal(err)
+		}
+		pass(0)
+		b.open()
+		g := b.DescribeConsumers("g")
+		resp := kmsg.ConsumerGroupDescribeResponse{Groups: []kmsg.ConsumerGroupDescribeResponseGroup{g}}
+		if encoded := resp.AppendTo(nil); len(g.Members) != 1 || encoded == nil {
+			t.Errorf("the group has %d members, and its description has %d bytes", len(g.Members), len(encoded))
+		}
+	})
+}
+
+func TestDowngradeKeepsALoadedMemberWithLongStrings(t *testing.T) {
+	inBubble(t, func(b *bench) {
+		old, young := b.veteran(false), b.reader("young", "t")
+		young.beat()
+		for range 2 { // the first request only gets a member id
+			joined := b.Join(nil, old.joinRequest(), Client{ID: growingString})
+			old.id, old.epoch = joined.MemberID, joined.Generation
+		}
+		b.open()
+		young.epoch = epochLeave
+		young.beat()
+		b.open()
+		if got := b.Describe("g", 5); len(got.Members) != 1 {
+			t.Errorf("the group is %s and has %d members", got.State, len(got.Members))
 		}
 	})
 }
