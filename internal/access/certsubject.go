@@ -35,11 +35,13 @@ func formatSubject(der []byte) (java, golang string, err error) {
 		}
 	}
 	var parts []string
+	onlyText := true
 	for i, set := range slices.Backward(raw) {
 		var attributes []string
 		for j, a := range set {
 			keyword, known := javaKeywords[a.Type.String()]
 			text, isText := decoded[i][j].Value.(string)
+			onlyText = onlyText && isText
 			if !known {
 				keyword = a.Type.String()
 			}
@@ -51,7 +53,11 @@ func formatSubject(der []byte) (java, golang string, err error) {
 		}
 		parts = append(parts, strings.Join(attributes, "+"))
 	}
-	return strings.Join(parts, ","), goForm(decoded), nil
+	java = strings.Join(parts, ",")
+	if !onlyText { // Go's form would be ambiguous. No stored ACL has it, because Go 1.26 refused such a certificate.
+		return java, java, nil
+	}
+	return java, goForm(decoded), nil
 }
 
 // goForm returns a subject as Go printed it up to version 1.26, because stored ACLs contain that form. The value of an

@@ -154,6 +154,18 @@ func TestRulesForEitherForm(t *testing.T) {
 	}
 }
 
+// In Go's form, the integer 5 would be the same as the text "5", and all values of an unknown type would be the same.
+func TestSubjectsThatAreNotTextHaveNoAlias(t *testing.T) {
+	for der, want := range map[string]string{
+		"300c310a30080603550403020105":       "CN=#020105",
+		"300f310d300b06035504031c0400000061": "CN=#1c0400000061",
+	} {
+		if who := identify(t, der); who.User != want || who.Alias != "" {
+			t.Errorf("the names are %q and %q, want only %q", who.User, who.Alias, want)
+		}
+	}
+}
+
 func TestBothNamesApply(t *testing.T) {
 	who := identify(t, appDER)
 	for name, other := range map[string]string{appJava: appGo, appGo: appJava} {
