@@ -199,4 +199,6 @@ func isUndecodable(err error) bool {
 
 // isWrongCRC reports whether a partition's fetch error means that a batch has a wrong CRC. The client has no
 // error value for that.
-func isWrongCRC(err error) bool { return strings.Contains(err.Error(), "does not match calculated crc") }
+func isWrongCRC(err error) bool {
+	return strings.Contains(err.Error(), "does not match calculated crc")
+}
