@@ -51,7 +51,8 @@ const (
 	largeLostToYou // the receiver answers no large pings of the sender
 	commitsLate    // see View.NoteLateCommit
 	refusesEntries
-	noFollowerReads // see View.AwaitsCommits
+	noFollowerReads     // see View.AwaitsCommits
+	otherLinksCongested // most of the sender's links to other nodes have a lasting queue
 )
 
 func (f flags) has(flag flags) bool { return f&flag != 0 }

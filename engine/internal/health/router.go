@@ -231,6 +231,7 @@ func (v *View) reportFor(to ids.NodeID) (report, ids.NodeID) {
 	r.flags |= flagIf(now.Sub(n.heard) < v.timeout, hearsYouAtAll)
 	r.flags |= flagIf(!n.reports() || !n.meter.busy && n.sent.Load() == 0, timed)
 	r.flags |= flagIf(n.largePings.lost, largeLostToYou)
+	r.flags |= flagIf(n.meter.othersCongested, otherLinksCongested)
 	if n.meter.stamp != 0 {
 		r.echo, r.held = n.meter.stamp, now.Sub(n.meter.stampedAt)
 	}

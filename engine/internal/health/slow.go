@@ -20,6 +20,9 @@ import (
 // No node is slow if all are. Load raises a latency too, so another disk counts only if it stores at least half as many
 // bytes. Links have a stricter rule, because a handover moves traffic, and would overload the next node too: a node's
 // links are not slow while they carry clearly more than those of every other node, the clients' traffic included.
+//
+// If all links are saturated, their queues differ by chance, and by far more than slowFactor. A node therefore does not
+// become slow while the links between the other nodes are congested too, or while the queues of that time drain.
 
 const (
 	// A latency is slow if it exceeds both slowFactor times its reference and the reference plus a margin. A slow node
@@ -30,6 +33,10 @@ const (
 	lightLoad = 1 << 20
 	// busierPercent is the load, relative to the busiest other node, from which a node's links are merely busy.
 	busierPercent = 110
+	// congestionMargin is the margin by which a congested link is slower than it has been at best.
+	congestionMargin = 20 * time.Millisecond
+	// Queues may drain for as long as the congestion has lasted, and at most for drainSeconds.
+	drainSeconds = int(overloadMemory / time.Second)
 	// slowSeconds is by how many the slow seconds must outnumber the other seconds.
 	slowSeconds = 8
 	// forgetSeconds is how long a verdict lasts without measurements, as on an idle disk.
@@ -47,8 +54,10 @@ type linkMeter struct {
 	least     time.Duration // the shortest round trip in the current second; 0 if there is none
 	best      time.Duration // the shortest round trip ever
 	last      time.Duration // the shortest round trip in the last second that had one
-	others    time.Duration // the median of this node's other links
 	busy      bool          // this node has sent entries in the last second
+
+	others          time.Duration // the median of this node's other links
+	othersCongested bool          // most of this node's other links are congested
 }
 
 func (m *linkMeter) record(roundTrip time.Duration) {
@@ -127,6 +136,12 @@ func (v *View) measure(local *Local, now time.Time) {
 	slices.SortFunc(links, func(a, b *neighbor) int { return cmp.Compare(a.latency(), b.latency()) })
 	for _, n := range v.list() {
 		n.meter.others = medianWithout(links, n)
+		n.meter.othersCongested = mostWithout(links, n, (*neighbor).congested)
+	}
+	if mostWithout(links, nil, func(n *neighbor) bool { return n.report.has(otherLinksCongested) }) {
+		v.congestedSeconds = min(v.congestedSeconds+1, drainSeconds)
+	} else {
+		v.congestedSeconds = max(v.congestedSeconds-1, 0)
 	}
 	v.disk = local.Disk
 	v.clients = local.Clients
@@ -137,6 +152,26 @@ func (v *View) measure(local *Local, now time.Time) {
 
 // latency returns the latency of the link to n in its slower direction.
 func (n *neighbor) latency() time.Duration { return max(n.meter.last, n.report.delay) }
+
+// congested reports whether the link to n has had a queue throughout its last measured second.
+func (n *neighbor) congested() bool {
+	return comparison{n.latency(), n.meter.best, congestionMargin}.exceeds(1)
+}
+
+// mostWithout reports whether a condition holds for more than half of the links other than the link to one node.
+func mostWithout(links []*neighbor, except *neighbor, holds func(*neighbor) bool) bool {
+	balance := 0
+	for _, n := range links {
+		switch {
+		case n == except:
+		case holds(n):
+			balance++
+		default:
+			balance--
+		}
+	}
+	return balance > 0
+}
 
 // medianWithout returns the upper median of the sorted links other than the link to one node.
 func medianWithout(sorted []*neighbor, except *neighbor) time.Duration {
@@ -192,7 +227,10 @@ func (v *View) compareLinks(links []*neighbor) comparison {
 		return cmp.Compare(float64(a.own)/float64(a.reference), float64(b.own)/float64(b.reference))
 	})
 	median := all[(len(all)-1)/2]
-	if v.own.otherLinks.bytesPerSecond > max(lightLoad, busiest*busierPercent/100*int64(v.linkJudge.strictness())) {
+	busier := v.own.otherLinks.bytesPerSecond > max(lightLoad, busiest*busierPercent/100*int64(v.linkJudge.strictness()))
+	// A slow node stays slow during a congestion, which its own handover may have caused.
+	allCongested := v.congestedSeconds > 0 && !v.linkJudge.slow
+	if busier || allCongested {
 		median.reference = median.own
 	}
 	return median

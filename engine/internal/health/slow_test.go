@@ -88,6 +88,55 @@ func TestSlow(t *testing.T) {
 	}
 }
 
+// queueLinks adds a delay to the links of node 2, and another delay to all other links.
+func (m *mesh) queueLinks(second, others time.Duration) {
+	m.latency = func(from, to ids.NodeID) time.Duration {
+		if from == 2 || to == 2 {
+			return ms/10 + second
+		}
+		return ms/10 + others
+	}
+}
+
+// Node 2 has the longest queues of a congested cluster, and they are the last to drain. It becomes slow only if its
+// queues outlast the congestion by more than the congestion's length, or by more than a minute.
+func TestCongestedLinksMakeNoNodeSlow(t *testing.T) {
+	for _, nodes := range []int{3, 5} {
+		for _, congestion := range []time.Duration{10 * time.Second, 40 * time.Second, 3 * time.Minute} {
+			inMesh(t, nodes, func(t *testing.T, m *mesh) {
+				wantNone := func(length time.Duration, phase string) {
+					for range length / time.Second {
+						if m.run(time.Second); m.slowNodes() != nil {
+							t.Fatalf("%d nodes, %v: the nodes %v are slow %s", nodes, congestion, m.slowNodes(), phase)
+						}
+					}
+				}
+				m.queueLinks(0, 0)
+				m.run(2 * time.Second)
+				m.queueLinks(80*ms, 15*ms)
+				wantNone(congestion, "during the congestion")
+				m.queueLinks(80*ms, 0)
+				wantNone(min(congestion, time.Minute), "while the queues drain")
+				if m.run(20 * time.Second); !slices.Equal(m.slowNodes(), []ids.NodeID{2}) {
+					t.Errorf("%d nodes, %v: the nodes %v are slow, want node 2", nodes, congestion, m.slowNodes())
+				}
+			})
+		}
+	}
+}
+
+// The handover of a slow node may congest the links of the other nodes. The leaderships must not return for that.
+func TestCongestionKeepsASlowNodeSlow(t *testing.T) {
+	inMesh(t, 3, func(t *testing.T, m *mesh) {
+		m.queueLinks(80*ms, 0)
+		m.run(20 * time.Second)
+		m.queueLinks(80*ms, 15*ms)
+		if m.run(time.Minute); !slices.Equal(m.slowNodes(), []ids.NodeID{2}) {
+			t.Errorf("the nodes %v are slow, want node 2", m.slowNodes())
+		}
+	})
+}
+
 // Whatever the rhythm of a fault, the verdict changes only a few times in the first hour.
 func TestIntermittentSlownessDoesNotFlap(t *testing.T) {
 	for _, period := range []int{1, 2, 3, 5, 8, 12, 20, 45, 120} {

@@ -173,6 +173,7 @@ type View struct {
 	clients              Traffic    // as of measuredAt
 	measuredAt           time.Time
 	diskJudge, linkJudge judge
+	congestedSeconds     int // by how many the congested seconds of the other nodes' links outnumber the other seconds
 	lateCommitAt         time.Time
 	followerReadAt       time.Time
 	withdrawal           withdrawal
