@@ -3,31 +3,44 @@ package engine
 import (
 	"errors"
 	"fmt"
+	"math"
 	"testing"
+	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/kversion"
 
 	"dyno/engine/admin"
 	"dyno/engine/ids"
+	"dyno/engine/internal/hosting"
 	"dyno/engine/kafka"
 	"dyno/engine/metadata"
+	"dyno/engine/replica"
 )
+
+// newTwoSites returns a cluster with nodes 1 and 2 at site a, and node 3 at site b. Its topic t requires both sites.
+func newTwoSites(t *testing.T) *testCluster {
+	racks := []string{"a/1", "a/2", "b/1"}
+	c := newTestCluster(t, 3, noAutoRebalance, func(cfg *Config) { cfg.Rack, racks = racks[0], racks[1:] })
+	c.awaitNewestLevel()
+	if _, err := c.nodes[0].meta.Change(c.ctx(), &metadata.CreateTopic{
+		Name: "t", ID: ids.TopicID{1}, Partitions: [][]ids.NodeID{{1, 2, 3}},
+		Configs: map[string]string{metadata.MinSitesKey: "2"},
+	}); err != nil {
+		t.Fatal(err)
+	}
+	return c
+}
 
 // TestSites checks that a record stored on only one of two required sites is neither visible on any node nor
 // acknowledged, even after a power cut. Once too few sites are in sync, new records are rejected. When the second site
 // returns, all records become visible.
 func TestSites(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		racks := []string{"a/1", "a/2", "b/1"}
-		c := newTestCluster(t, 3, noAutoRebalance, func(cfg *Config) { cfg.Rack, racks = racks[0], racks[1:] })
-		c.awaitNewestLevel()
-		if _, err := c.nodes[0].meta.Change(c.ctx(), &metadata.CreateTopic{
-			Name: "t", ID: ids.TopicID{1}, Partitions: [][]ids.NodeID{{1, 2, 3}},
-			Configs: map[string]string{metadata.MinSitesKey: "2"},
-		}); err != nil {
-			t.Fatal(err)
-		}
+		c := newTwoSites(t)
 		c.produce("t", 0, 100)
 		c.wantTwoSitesEnforced()
 		c.awaitRedirectsTo(3)
@@ -84,6 +97,114 @@ func TestSites(t *testing.T) {
 		}
 		c.wantRecords(102)
 	})
+}
+
+// After a power cut, site a cannot tell whether its newest records were acknowledged. Until it can, it must refuse each
+// request whose answer depends on those records, and must serve all other requests.
+func TestEndOffsetWaitsForTheOtherSite(t *testing.T) {
+	for name, resolve := range map[string]func(*testCluster){
+		"the site returns": func(c *testCluster) { c.start(3) },
+		"the topic needs one site": func(c *testCluster) {
+			oneSite := []kadm.AlterConfig{{Name: metadata.MinSitesKey, Value: new("1")}}
+			if _, err := kadm.NewClient(c.client()).AlterTopicConfigs(c.ctx(), oneSite, "t"); err != nil {
+				c.t.Fatal(err)
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *testing.T) {
+				c := newTwoSites(t)
+				for from := 0; from < 100; from += 25 {
+					c.produce("t", from, 25)
+				}
+				c.powerCut(1, 2, 3)
+				c.start(1, 2)
+				leader := c.awaitLeaderAtSiteA()
+				c.wantEndUnknown(leader)
+				resolve(c)
+				until(t, "the leader lists the end offset", func() bool {
+					end, err := c.listOffset(leader, newestVersion, latestOffset)
+					if err == nil && end != 100 {
+						t.Fatalf("the end offset is %d, but 100 records were acknowledged", end)
+					}
+					return err == nil
+				})
+			})
+		})
+	}
+}
+
+// These values select a version of ListOffsets, and special timestamps.
+const (
+	newestVersion                              = 10
+	latestOffset, earliestOffset, maxTimestamp = -1, -2, -3
+)
+
+// awaitLeaderAtSiteA returns the leader of topic t, once that node has applied its whole log.
+func (c *testCluster) awaitLeaderAtSiteA() (leader ids.NodeID) {
+	until(c.t, "a node of site a leads", func() bool {
+		for leader = 1; leader <= 2; leader++ {
+			s := c.localReplica(leader, "t").Group.Status()
+			if s.State == replica.Leader && s.Applied == s.Last {
+				return true
+			}
+		}
+		return false
+	})
+	return leader
+}
+
+// wantEndUnknown checks a leader of topic t that hides some of the 100 records.
+func (c *testCluster) wantEndUnknown(leader ids.NodeID) {
+	t, h := c.t, c.localReplica(leader, "t")
+	for _, x := range []struct {
+		version   int16
+		timestamp int64
+		want      error
+	}{
+		{newestVersion, latestOffset, kerr.OffsetNotAvailable},
+		{4, latestOffset, kerr.LeaderNotAvailable},
+		{newestVersion, maxTimestamp, kerr.OffsetNotAvailable},
+		{newestVersion, math.MaxInt64, kerr.OffsetNotAvailable},
+		{newestVersion, earliestOffset, nil},
+		{newestVersion, 0, nil},
+	} {
+		offset, err := c.listOffset(leader, x.version, x.timestamp)
+		if !errors.Is(err, x.want) || err == nil && offset != 0 {
+			t.Errorf("%+v: got offset %d and error %v", x, offset, err)
+		}
+	}
+	began := time.Now()
+	for _, offset := range []ids.Offset{-1, 100} {
+		if _, err := h.DeleteRecords(c.ctx(), offset); !errors.Is(err, hosting.ErrEndUnknown) {
+			t.Errorf("deleting the records before %d: %v", offset, err)
+		}
+	}
+	if took := time.Since(began); took >= time.Second {
+		t.Errorf("the leader has waited again for the other site, for %v", took)
+	}
+	c.wantRecords(25)
+	if start, err := h.DeleteRecords(c.ctx(), 10); err != nil || start != 10 {
+		t.Errorf("deleting the records before 10: got log start %d and error %v", start, err)
+	}
+}
+
+// listOffset sends one ListOffsets request for topic t to a node.
+func (c *testCluster) listOffset(node ids.NodeID, version int16, timestamp int64) (int64, error) {
+	versions := kversion.Stable()
+	versions.SetMaxKeyVersion(kmsg.ListOffsets.Int16(), version)
+	cl := c.client(kgo.MaxVersions(versions))
+	defer cl.Close()
+	p := kmsg.NewListOffsetsRequestTopicPartition()
+	p.Timestamp = timestamp
+	req := kmsg.NewPtrListOffsetsRequest()
+	req.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: "t", Partitions: []kmsg.ListOffsetsRequestTopicPartition{p}}}
+	resp, err := req.RequestWith(c.ctx(), cl.Broker(int(node)))
+	if err != nil {
+		return 0, err
+	}
+	got := resp.Topics[0].Partitions[0]
+	return got.Offset, kerr.ErrorForCode(got.ErrorCode)
 }
 
 // awaitRedirectsTo waits until any leader of topic t may redirect consumers to a node. A consumer that arrives earlier

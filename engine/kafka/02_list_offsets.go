@@ -27,6 +27,9 @@ import (
 // Confirming leadership takes a round trip to a quorum, so partitions are handled concurrently. Otherwise a request for
 // 300 partitions would wait for 300 round trips.
 //
+// A new leader answers OFFSET_NOT_AVAILABLE, or LEADER_NOT_AVAILABLE before version 5, if the result depends on records
+// that its high watermark has not reached yet (KIP-207).
+//
 // A special timestamp that the request's version does not support gets UNSUPPORTED_VERSION. A duplicate partition gets
 // INVALID_REQUEST. The leader and leader epoch are checked as in Fetch.
 var shapeListOffsets = []field{
@@ -113,8 +116,12 @@ func (c *conn) listOffset(ctx context.Context, req *kmsg.ListOffsetsRequest, top
 		return e
 	}
 	t, err := c.offsetAt(ctx, part, p.Timestamp, req.IsolationLevel == 1)
-	if err != nil {
-		return codeOfRead(err)
+	e = codeOfRead(err)
+	if e == codeOffsetNotAvailable && req.Version < 5 {
+		return codeLeaderNotAvailable
+	}
+	if e != codeNone {
+		return e
 	}
 	rp.Offset = int64(t.Offset)
 	rp.Timestamp = t.TimestampMS

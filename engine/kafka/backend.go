@@ -93,7 +93,8 @@ type Partition interface {
 	// called. The send never blocks, so ch needs a capacity of 1.
 	Watch(ch chan<- struct{})
 	Unwatch(ch chan<- struct{})
-	// Latest is like Offsets, but first confirms with Raft's ReadIndex that this node is still the leader.
+	// Latest is like Offsets, but first confirms with Raft's ReadIndex that this node is still the leader. It
+	// fails with replica.ErrUnavailable while the high watermark may be lower than that of an earlier leader.
 	Latest(ctx context.Context) (partition.Offsets, error)
 	// ByTime finds the first record at or after a timestamp. MaxTime finds the record with the largest timestamp.
 	ByTime(timestampMS int64) (partition.TimedOffset, error)

@@ -1,6 +1,8 @@
 package partition
 
 import (
+	"math"
+
 	"dyno/engine/ids"
 	"dyno/engine/replica"
 )
@@ -13,9 +15,12 @@ type visibility struct {
 	held []heldBatch  // applied batches that are still hidden from readers, in order
 	size int64        // total size of the hidden batches, in bytes
 	// inherited is the committed end offset at the time this replica became leader. The previous leader may already
-	// have shown the records below this offset to readers.
+	// have shown the records below this offset to readers. It is notLeading on a follower.
 	inherited ids.Offset
 }
+
+// notLeading is the inherited offset of a follower, whose leader may have shown any committed record.
+const notLeading = ids.Offset(math.MaxInt64)
 
 type heldBatch struct {
 	index ids.LogIndex
@@ -63,16 +68,18 @@ func (s *visibility) hold(index ids.LogIndex, end ids.Offset, size int) {
 	}
 }
 
-// ShowsAllBefore reports whether this replica's high watermark has reached every record that consumers may have seen on
-// the previous leader. It is safe for concurrent use.
+// ShowsAllBefore reports whether this replica's high watermark has reached every applied record that another leader may
+// have acknowledged or shown to consumers. It is safe for concurrent use.
 func (p *Partition) ShowsAllBefore() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.highWatermark() >= p.visibility.inherited
+	return p.highWatermark() >= min(p.visibility.inherited, p.index.end)
 }
 
 // GiveUpBefore stops waiting for the high watermark to reach that of the previous leader. ShowsAllBefore then returns
-// true until this replica next becomes leader.
+// true until this replica's role changes.
+//
+// Deprecated: After this call, the high watermark can omit acknowledged records although ShowsAllBefore returns true.
 func (p *Partition) GiveUpBefore() {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -139,7 +139,7 @@ func New(c Config) (*Partition, error) {
 		return nil, err
 	}
 	p := &Partition{parkedMax: c.ParkedMax, parkedFull: c.ParkedFull, cold: adaptCold(c.Cold), pending: newPending(),
-		visibility: visibility{upTo: replica.ShowAll},
+		visibility: visibility{upTo: replica.ShowAll, inherited: notLeading},
 		producers:  newProducers(c.ProducersMax, c.ProducerExpiryMS)}
 	p.generation = uncleaned
 	p.abortedPerList = c.AbortedPerList

@@ -22,6 +22,9 @@ func (p *Partition) Lead(term ids.Term) {
 func (p *Partition) Follow() {
 	p.leading = false
 	p.rollback()
+	p.mu.Lock()
+	p.visibility.inherited = notLeading
+	p.mu.Unlock()
 	p.watch.wake()
 }
 

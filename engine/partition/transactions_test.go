@@ -162,6 +162,29 @@ func TestMarkerMustBeVisible(t *testing.T) {
 	}
 }
 
+// A leader answers for the records that it has inherited, and a follower for all records that it has applied.
+func TestShowsAllBefore(t *testing.T) {
+	l := newFakeLog(t, Config{})
+	l.lead()
+	l.p.Show(l.p.Applied())
+	for _, step := range []struct {
+		name string
+		do   func()
+		want bool
+	}{
+		{"a leader hides its own record", func() { l.mustSubmit(inTransaction(0, 0), 10) }, true},
+		{"the leader becomes a follower", l.p.Follow, false},
+		{"the follower leads again", l.lead, false},
+		{"the leader shows the record", func() { l.p.Show(l.p.Applied()) }, true},
+		{"a follower hides nothing", l.p.Follow, true},
+	} {
+		step.do()
+		if got := l.p.ShowsAllBefore(); got != step.want {
+			t.Errorf("%s: got %v", step.name, got)
+		}
+	}
+}
+
 // The state stays small however many transactions are aborted, and a partition without transactions keeps the format
 // that older versions read.
 func TestStateSize(t *testing.T) {

@@ -2,6 +2,7 @@ package backend
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"dyno/engine/coordinator"
@@ -84,6 +85,9 @@ func (l groupLog) Read(from ids.Offset) ([][]byte, error) {
 // Bounds implements coordinator.Log.
 func (l groupLog) Bounds(ctx context.Context) (start, end ids.Offset, err error) {
 	_, err = l.h.Latest(ctx)
+	if errors.Is(err, hosting.ErrEndUnknown) { // the bounds below include the hidden records
+		err = nil
+	}
 	if s := l.h.Group.Status(); err == nil && (s.State != replica.Leader || s.Term != l.term) {
 		err = replica.ErrNotLeader
 	}

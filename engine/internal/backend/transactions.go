@@ -322,7 +322,7 @@ func (t *Transactions) Abort(ctx context.Context, topic string, n ids.Partition,
 		return notHosted(found, ok, n)
 	}
 	m := partition.Marker{Producer: p.ID, Epoch: p.Epoch, CoordinatorEpoch: -1, DecidedMS: t.groups.raft.Clock().Now}
-	if _, err := h.Latest(ctx); err != nil {
+	if err := h.CatchUp(ctx); err != nil {
 		return err
 	} else if !h.InTransaction(p.ID, p.Epoch) {
 		return fmt.Errorf("%w: producer %d has no open transaction in epoch %d", partition.ErrProducerFenced, p.ID,

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 
 	"dyno/engine/ids"
@@ -28,7 +29,8 @@ func (r *Replica) DeleteRecords(ctx context.Context, offset ids.Offset) (ids.Off
 		r.submitCommand(partition.LogStartCommand(end))
 	}
 	o, err := r.Latest(ctx)
-	if err != nil {
+	belowEnd := errors.Is(err, ErrEndUnknown) && offset >= 0 && offset <= o.HighWatermark
+	if err != nil && !belowEnd {
 		return 0, err
 	}
 	if offset == -1 {

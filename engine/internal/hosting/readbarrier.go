@@ -8,13 +8,13 @@ import (
 	"dyno/engine/replica"
 )
 
-// leaderCheckInterval is how often a pending catchUp checks that the replica knows a leader.
+// leaderCheckInterval is how often a pending CatchUp checks that the replica knows a leader.
 const leaderCheckInterval = time.Second
 
-// catchUp waits until this replica has applied every entry that was committed before the call. It fails with
+// CatchUp waits until this replica has applied every entry that was committed before the call. It fails with
 // replica.ErrNotLeader if the replica knows no leader. A leader that is cut off would otherwise hold each request
 // until its timeout, although the other nodes have elected a successor.
-func (r *Replica) catchUp(ctx context.Context) error {
+func (r *Replica) CatchUp(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var check func()

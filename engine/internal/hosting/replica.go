@@ -39,6 +39,8 @@ type Replica struct {
 
 	throttle atomic.Pointer[Throttle] // nil unless the producers are limited
 
+	visibleTimeoutTerm atomic.Uint64 // the last term in which awaitVisible has timed out
+
 	manager *Manager
 	nodes   atomic.Pointer[map[ids.ReplicaID]ids.NodeID] // the node of each replica, including joining and leaving ones
 	inSync  atomic.Pointer[[]ids.NodeID]                 // the nodes that are in sync; nil before SetInSync
@@ -124,12 +126,20 @@ func (r *Replica) Read(args partition.ReadArgs) (partition.ReadResult, error) {
 func (r *Replica) ByTime(timestampMS int64) (partition.TimedOffset, error) {
 	r.manager.cfg.Storage.beginRead()
 	defer r.manager.cfg.Storage.endRead()
+	showsAll, stable := r.ShowsAllBefore(), r.Offsets().LastStable
 	o, err := r.Partition.ByTime(timestampMS)
+	final := o.Offset >= 0 && o.Offset < stable // no hidden record or marker can change the result
+	if err == nil && !showsAll && !final {
+		err = ErrEndUnknown
+	}
 	return o, r.readError(err)
 }
 
 // MaxTime implements kafka.Partition.
 func (r *Replica) MaxTime() (partition.TimedOffset, error) {
+	if !r.ShowsAllBefore() {
+		return partition.TimedOffset{}, ErrEndUnknown
+	}
 	r.manager.cfg.Storage.beginRead()
 	defer r.manager.cfg.Storage.endRead()
 	o, err := r.Partition.MaxTime()
@@ -162,11 +172,12 @@ func (r *Replica) Leader() (ids.NodeID, ids.LeaderEpoch) {
 	return r.NodeOf(role.Leader), role.Term.Epoch()
 }
 
-// Latest implements kafka.Partition. It returns the offsets after every entry that was committed before the call.
+// Latest implements kafka.Partition. Its high watermark includes every record that was acknowledged with acks=all, or
+// shown to a consumer, before the call. With ErrEndUnknown, it returns offsets that may omit such records.
 func (r *Replica) Latest(ctx context.Context) (partition.Offsets, error) {
-	if err := r.catchUp(ctx); err != nil {
+	if err := r.CatchUp(ctx); err != nil {
 		return partition.Offsets{}, err
 	}
-	r.awaitVisible(ctx)
-	return r.Offsets(), nil
+	err := r.awaitVisible(ctx)
+	return r.Offsets(), err
 }

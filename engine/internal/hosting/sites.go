@@ -10,6 +10,7 @@ import (
 	"dyno/engine/metadata"
 	"dyno/engine/partition"
 	"dyno/engine/replica"
+	"dyno/internal/mutant"
 )
 
 // In a topic with min.insync.sites=N, a record becomes visible once N sites store it. With acks=all, the record is also
@@ -20,10 +21,14 @@ import (
 // because these bytes cannot be moved from the WAL to partition files.
 const heldBytesMax = 64 << 20
 
-// visibleTimeout is how long a new leader waits for enough sites to confirm the records that the previous leader had
-// made visible. If the wait times out, for example because a site is down, readers may see a slightly lower high
-// watermark than they saw on the previous leader.
+// visibleTimeout is how long a new leader waits for enough sites to confirm the records that it has inherited.
 const visibleTimeout = time.Second
+
+// ErrEndUnknown means that a new leader cannot tell which of its newest records the previous leader has acknowledged.
+// Its high watermark may omit such records, so the leader must not present it as the end of the partition. Clients get
+// OFFSET_NOT_AVAILABLE, as from a new leader of Kafka whose high watermark has not caught up (KIP-207).
+var ErrEndUnknown = fmt.Errorf("%w: too few sites have confirmed the newest records to the new leader (%s)",
+	replica.ErrUnavailable, metadata.MinSitesKey)
 
 // SetSites records which site each replica of the partition is in. Only one goroutine may call it.
 func (r *Replica) SetSites(s replica.Sites) {
@@ -35,25 +40,36 @@ func (r *Replica) SetSites(s replica.Sites) {
 	r.Group.SetSites(s)
 }
 
-// awaitVisible waits until consumers can read from this replica all records that the previous leader had made visible.
-func (r *Replica) awaitVisible(ctx context.Context) {
+// awaitVisible waits until consumers can read from this replica all records that another leader may have made visible.
+// After one timeout, further calls in the same term do not wait, because a site may be down for long.
+func (r *Replica) awaitVisible(ctx context.Context) error {
 	if r.ShowsAllBefore() {
-		return
+		return nil
 	}
+	term := uint64(r.Group.Role().Term)
 	advanced, timeout := make(chan struct{}, 1), time.NewTimer(visibleTimeout)
 	defer timeout.Stop()
 	r.Watch(advanced)
 	defer r.Unwatch(advanced)
 	for !r.ShowsAllBefore() {
+		if !r.leads() {
+			return replica.ErrNotLeader
+		}
+		if r.visibleTimeoutTerm.Load() == term {
+			return ErrEndUnknown
+		}
 		select {
 		case <-advanced:
 		case <-timeout.C:
-			r.GiveUpBefore()
-			return
+			if mutant.StaleEnd.On() {
+				return nil
+			}
+			r.visibleTimeoutTerm.Store(term)
 		case <-ctx.Done():
-			return
+			return ErrEndUnknown
 		}
 	}
+	return nil
 }
 
 // ProposeState proposes a coordinator's batch to an internal topic. The result waits for the required sites.

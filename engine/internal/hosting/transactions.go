@@ -60,7 +60,7 @@ func (r *Replica) endsTransaction(m partition.Marker) bool {
 // MarkRestoring is like SubmitMarker and Wait, for a topic that is being restored. A marker would take the offset of a
 // restored record, so it is left out, unless this node's metadata is stale and the transaction has written here.
 func (r *Replica) MarkRestoring(ctx context.Context, m partition.Marker) error {
-	if _, err := r.Latest(ctx); err != nil || !r.endsTransaction(m) {
+	if err := r.CatchUp(ctx); err != nil || !r.endsTransaction(m) {
 		return err
 	}
 	return r.SubmitMarker(m).Wait(ctx)

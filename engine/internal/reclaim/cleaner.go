@@ -251,7 +251,7 @@ func (c *Cleaner) begin(ctx context.Context, r *hosting.Replica, keyBytes int64)
 	term := r.Group.Status().Term
 	limited, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
-	if _, err := r.Latest(limited); err != nil {
+	if err := r.CatchUp(limited); err != nil {
 		return nil, err
 	}
 	now := c.situation(r)

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -92,6 +93,30 @@ func (r *run) produce(ctx context.Context, id int) {
 	}
 	if err := cl.Flush(r.timeout()); err != nil {
 		r.t.violation("flush producer %d: %v", id, err)
+	}
+}
+
+// watchEnds lists the end offsets of the plain topics until ctx is done. A request may fail, but its results must not
+// contradict earlier responses.
+func (r *run) watchEnds(ctx context.Context) {
+	cl, err := r.newClient(r.newHost(), kgo.RequestRetries(0))
+	if err != nil {
+		r.t.violation("watch the end offsets: %v", err)
+		return
+	}
+	defer cl.Close()
+	for ctx.Err() == nil {
+		known := r.facts.knownEnds()
+		once, cancel := context.WithTimeout(ctx, 5*time.Second)
+		ends, _ := kadm.NewClient(cl).ListEndOffsets(once, "a", "b") // some leaders may have answered despite an error
+		cancel()
+		for _, p := range r.parts {
+			end, listed := ends.Lookup(p.topic, p.partition)
+			if listed && end.Err == nil {
+				r.facts.listEnd(p, end.Offset, known[p])
+			}
+		}
+		sleep.For(ctx, 200*time.Millisecond)
 	}
 }
 

@@ -3,6 +3,7 @@ package simulation
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"sync"
 )
@@ -15,6 +16,7 @@ type facts struct {
 	mu        sync.Mutex // guards the fields below
 	acked     map[position]string
 	ackOrder  []position
+	ends      map[part]int64 // the highest end offset that an acknowledgement or ListOffsets has shown
 	commits   map[groupPart]int64
 	newest    map[groupPart]int32 // the highest generation in which an offset was committed
 	rewinds   int                 // number of commits that legitimately lowered an offset; see facts.commit
@@ -54,7 +56,7 @@ type generation struct {
 
 func newFacts(t *trace) *facts {
 	return &facts{
-		t: t, acked: map[position]string{}, commits: map[groupPart]int64{},
+		t: t, acked: map[position]string{}, ends: map[part]int64{}, commits: map[groupPart]int64{},
 		owners: map[generation]string{}, newest: map[groupPart]int32{},
 		processed: map[groupPart]map[int64]string{}, counts: Counts{Faults: map[string]int{}},
 	}
@@ -65,6 +67,7 @@ func (f *facts) forget() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.acked, f.ackOrder = map[position]string{}, nil
+	clear(f.ends)
 }
 
 func (f *facts) count(n *int) {
@@ -101,6 +104,22 @@ func (f *facts) ack(p position, value string) {
 	was, twice := f.acked[p]
 	f.t.expect(durable, !twice, "position %v was acknowledged for two records, %.20q and %.20q", p, was, value)
 	f.acked[p] = value
+	f.ends[p.part] = max(f.ends[p.part], p.offset+1)
+}
+
+// knownEnds returns the least end offset that each partition must have from now on.
+func (f *facts) knownEnds() map[part]int64 {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return maps.Clone(f.ends)
+}
+
+// listEnd records the end offset that ListOffsets has returned. The last argument was known before the request.
+func (f *facts) listEnd(p part, end, known int64) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.t.expect(endKept, end >= known, "partition %v ends at %d, but it has ended at %d before", p, end, known)
+	f.ends[p] = max(f.ends[p], end)
 }
 
 // compare checks that a partition contains every acknowledged record whose offset is below the given limit. The map

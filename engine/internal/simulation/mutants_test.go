@@ -18,6 +18,7 @@ var mutants = map[string]struct {
 	"early-ack":        {durable, scene.replaceLeader},
 	"keep-suffix":      {identical, scene.rejoinOldLeader},
 	"no-sync":          {durable, scene.cutAllPower},
+	"stale-end":        {endKept, scene.restartOneSite},
 	"forget-level":     {levelKept, scene.storeLevel},
 	"remove-full":      {holderKept, scene.removeHolder},
 	"first-move":       {balanced, scene.fillNewNode},

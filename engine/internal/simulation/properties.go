@@ -17,6 +17,8 @@ const (
 	durable property = "durable"
 	// The offsets of a plain topic have no gaps, and the records of each producer are stored once and in order.
 	ordered property = "ordered"
+	// ListOffsets never returns an end offset that omits an acknowledged record, or that is below an earlier result.
+	endKept property = "end-kept"
 	// A node finds that it has lost synced data only if its disk was rolled back, and then it does find that.
 	syncedKept property = "synced-kept"
 	// All replicas of a partition hold the same bytes.
@@ -111,7 +113,7 @@ func propertiesOf(seed uint64) []property {
 	list := []property{available, durable, ordered, identical, repaired, levelKept, balanced, holderKept, offsetsKept,
 		oneOwner, allProcessed, isolated, atomicCommit, fencing, endReached, exactlyOnce, keysKept, tombstonesKept,
 		keysStayDeleted, logStartKept, retained, compactionCompletes, shrinkSafe, syncedKept, leadersSteady,
-		leadersReturn, causeNamed, mistakeHarmless}
+		leadersReturn, causeNamed, mistakeHarmless, endKept}
 	if rollsBack(seed) {
 		list = append(list, rollbackSurvived)
 	} else {

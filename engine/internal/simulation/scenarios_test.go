@@ -136,6 +136,22 @@ func (s scene) cutAllPower() {
 	s.must(s.verifyRecords(s.timeout()))
 }
 
+// restartOneSite cuts the power of the larger site, which then cannot ask the other site about its newest records.
+func (s scene) restartOneSite() {
+	twoSites := []kadm.AlterConfig{{Name: "min.insync.sites", Value: new("2")}}
+	_, err := s.admin.AlterTopicConfigs(s.timeout(), twoSites, "b")
+	s.must(err)
+	s.wait(time.Second)
+	s.produceRecords(1)
+	s.c.isolate(2)
+	for _, n := range []*node{s.c.nodes[0], s.c.nodes[2]} {
+		n.cutPower()
+		n.start()
+	}
+	during(15*time.Second, s.watchEnds)
+	s.c.net.Heal()
+}
+
 // storeLevel adds a node, which stores a snapshot of the metadata when it learns the cluster level.
 func (s scene) storeLevel() { s.must(s.t.check(levelKept, s.checkStoredLevel(s.addNode()))) }
 

@@ -241,6 +241,7 @@ func (r *run) runWorkload() {
 	if restores(r.cfg.Seed) {
 		clients.Go(func() { r.takeBackups(ctx) })
 	}
+	clients.Go(func() { r.watchEnds(ctx) })
 	clients.Go(func() { r.runHistory(ctx) })
 	faults.Go(func() { r.fillDisks(ctx) })
 	faults.Wait()
