@@ -22,7 +22,8 @@ import (
 // links are not slow while they carry clearly more than those of every other node, the clients' traffic included.
 //
 // If all links are saturated, their queues differ by chance, and by far more than slowFactor. A node therefore does not
-// become slow while the links between the other nodes are congested too, or while the queues of that time drain.
+// become slow while the links between the other nodes are congested too, or while the queues of that congestion
+// drain.
 
 const (
 	// A latency is slow if it exceeds both slowFactor times its reference and the reference plus a margin. A slow node
@@ -33,8 +34,11 @@ const (
 	lightLoad = 1 << 20
 	// busierPercent is the load, relative to the busiest other node, from which a node's links are merely busy.
 	busierPercent = 110
-	// congestionMargin is the margin by which a congested link is slower than it has been at best.
+	// A link is congested if its latency exceeds its usual latency by slowFactor and by congestionMargin.
 	congestionMargin = 20 * time.Millisecond
+	// usualRise is how much a link's usual latency may rise in a second, so that a longer route ceases to count as a
+	// congestion. The usual latency does not rise while the cluster is overloaded.
+	usualRise = time.Millisecond / 60
 	// Queues may drain for as long as the congestion has lasted, and at most for drainSeconds.
 	drainSeconds = int(overloadMemory / time.Second)
 	// slowSeconds is by how many the slow seconds must outnumber the other seconds.
@@ -53,6 +57,7 @@ type linkMeter struct {
 	echoed    time.Duration // this node's time that was echoed last
 	least     time.Duration // the shortest round trip in the current second; 0 if there is none
 	best      time.Duration // the shortest round trip ever
+	usual     time.Duration // like best, but it follows a lasting rise
 	last      time.Duration // the shortest round trip in the last second that had one
 	busy      bool          // this node has sent entries in the last second
 
@@ -119,10 +124,15 @@ func (v *View) measure(local *Local, now time.Time) {
 	sent := local.Clients.Sent - v.clients.Sent
 	received := local.Clients.Received - v.clients.Received
 	var current int64
+	rise := usualRise
+	if v.overloaded() {
+		rise = 0
+	}
 	for _, n := range v.list() {
 		m, bytes := &n.meter, n.sent.Swap(0)
 		m.last = cmp.Or(m.least, m.last)
 		m.least = 0
+		m.usual = min(max(m.usual+rise, m.best), m.last)
 		m.busy = bytes > 0
 		sent, received = sent+bytes, received+n.received.Swap(0)
 		current = max(current, n.sentCurrent.Swap(0))
@@ -155,7 +165,7 @@ func (n *neighbor) latency() time.Duration { return max(n.meter.last, n.report.d
 
 // congested reports whether the link to n has had a queue throughout its last measured second.
 func (n *neighbor) congested() bool {
-	return comparison{n.latency(), n.meter.best, congestionMargin}.exceeds(1)
+	return comparison{n.latency(), n.meter.usual, congestionMargin}.exceeds(1)
 }
 
 // mostWithout reports whether a condition holds for more than half of the links other than the link to one node.
@@ -207,6 +217,10 @@ func (v *View) compareDisks() comparison {
 
 // compareLinks returns the comparison of the median link.
 func (v *View) compareLinks(links []*neighbor) comparison {
+	// A slow node is still compared during a congestion, which its own handover may have caused.
+	if v.congestedSeconds > 0 && !v.linkJudge.slow {
+		return comparison{}
+	}
 	var all []comparison
 	busiest := int64(0)
 	for _, n := range links {
@@ -227,10 +241,7 @@ func (v *View) compareLinks(links []*neighbor) comparison {
 		return cmp.Compare(float64(a.own)/float64(a.reference), float64(b.own)/float64(b.reference))
 	})
 	median := all[(len(all)-1)/2]
-	busier := v.own.otherLinks.bytesPerSecond > max(lightLoad, busiest*busierPercent/100*int64(v.linkJudge.strictness()))
-	// A slow node stays slow during a congestion, which its own handover may have caused.
-	allCongested := v.congestedSeconds > 0 && !v.linkJudge.slow
-	if busier || allCongested {
+	if v.own.otherLinks.bytesPerSecond > max(lightLoad, busiest*busierPercent/100*int64(v.linkJudge.strictness())) {
 		median.reference = median.own
 	}
 	return median

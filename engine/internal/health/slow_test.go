@@ -125,6 +125,49 @@ func TestCongestedLinksMakeNoNodeSlow(t *testing.T) {
 	}
 }
 
+// Neither short congestions nor a longer route between the other nodes hide a slow node for good.
+func TestSlowNodeIsFoundDespiteOtherDelays(t *testing.T) {
+	for name, delay := range map[string]func(*mesh){
+		"short congestions": func(m *mesh) {
+			for range 4 {
+				m.queueLinks(80*ms, 15*ms)
+				m.run(3 * time.Second)
+				m.queueLinks(80*ms, 0)
+				m.run(7 * time.Second)
+			}
+		},
+		"a longer route": func(m *mesh) {
+			m.queueLinks(0, 15*ms)
+			m.run(10 * time.Minute)
+			m.queueLinks(80*ms, 15*ms)
+			m.run(20 * time.Second)
+		},
+	} {
+		inMesh(t, 3, func(t *testing.T, m *mesh) {
+			m.queueLinks(0, 0)
+			m.run(2 * time.Second)
+			if delay(m); !slices.Equal(m.slowNodes(), []ids.NodeID{2}) {
+				t.Errorf("%s: the nodes %v are slow, want node 2", name, m.slowNodes())
+			}
+		})
+	}
+}
+
+// While commits are late, a congestion never becomes a link's usual latency.
+func TestLastingOverloadMakesNoNodeSlow(t *testing.T) {
+	inMesh(t, 3, func(t *testing.T, m *mesh) {
+		m.queueLinks(0, 0)
+		m.run(2 * time.Second)
+		m.queueLinks(80*ms, 15*ms)
+		for i := range 40 {
+			m.nodes[0].view.NoteLateCommit()
+			if m.run(30 * time.Second); m.slowNodes() != nil {
+				t.Fatalf("the nodes %v are slow after %d half minutes", m.slowNodes(), i)
+			}
+		}
+	})
+}
+
 // The handover of a slow node may congest the links of the other nodes. The leaderships must not return for that.
 func TestCongestionKeepsASlowNodeSlow(t *testing.T) {
 	inMesh(t, 3, func(t *testing.T, m *mesh) {

@@ -173,7 +173,7 @@ type View struct {
 	clients              Traffic    // as of measuredAt
 	measuredAt           time.Time
 	diskJudge, linkJudge judge
-	congestedSeconds     int // by how many the congested seconds of the other nodes' links outnumber the other seconds
+	congestedSeconds     int // for how much longer a congestion of the other nodes' links explains a queue
 	lateCommitAt         time.Time
 	followerReadAt       time.Time
 	withdrawal           withdrawal

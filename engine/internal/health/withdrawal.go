@@ -40,6 +40,11 @@ func (v *View) NoteLateCommit() {
 func (v *View) Overloaded() bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
+	return v.overloaded()
+}
+
+// overloaded implements Overloaded. The caller holds mu.
+func (v *View) overloaded() bool {
 	late := func(n *neighbor) bool { return n.reach.works && n.report.has(commitsLate) }
 	return time.Since(v.lateCommitAt) < overloadMemory || slices.ContainsFunc(v.list(), late)
 }
