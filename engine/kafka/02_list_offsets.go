@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"time"
 
@@ -9,6 +10,7 @@ import (
 
 	"dyno/engine/ids"
 	"dyno/engine/partition"
+	"dyno/engine/replica"
 	"dyno/internal/access"
 	"dyno/internal/waits"
 )
@@ -146,7 +148,7 @@ func timestampSupported(ts int64, version int16) bool {
 func (c *conn) offsetAt(ctx context.Context, part Partition, ts int64, committed bool) (partition.TimedOffset, error) {
 	if ts != timeLatest && ts != timeLatestTiered && !settled(part) {
 		// The requested record, or a new log start offset, may be committed but not yet applied on this node.
-		if _, err := part.Latest(ctx); err != nil {
+		if err := catchUp(ctx, part); err != nil {
 			return partition.TimedOffset{}, err
 		}
 	}
@@ -164,6 +166,27 @@ func (c *conn) offsetAt(ctx context.Context, part Partition, ts int64, committed
 	case timeLatestTiered:
 		return partition.TimedOffset{Offset: -1, TimestampMS: -1, Epoch: -1}, nil
 	}
+	t, err := c.searchByTime(ctx, part, ts, committed)
+	if !errors.Is(err, replica.ErrUnavailable) {
+		return t, err
+	}
+	if _, err := part.Latest(ctx); err != nil { // Latest waits briefly for a new leader's high watermark
+		return partition.TimedOffset{}, err
+	}
+	return c.searchByTime(ctx, part, ts, committed)
+}
+
+// catchUp waits until a partition has applied all committed entries, for a caller that needs no end offset.
+func catchUp(ctx context.Context, part Partition) error {
+	if _, err := part.Latest(ctx); !errors.Is(err, replica.ErrUnavailable) {
+		return err
+	}
+	return nil
+}
+
+// searchByTime finds the first record at or after the timestamp ts, or the record with the largest timestamp.
+func (c *conn) searchByTime(ctx context.Context, part Partition, ts int64,
+	committed bool) (partition.TimedOffset, error) {
 	if err := c.acquire(ctx, c.srv.searchDecoders); err != nil { // the search may have to decompress a batch
 		return partition.TimedOffset{}, err
 	}

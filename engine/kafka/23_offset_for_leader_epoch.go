@@ -48,7 +48,7 @@ func handleEpochEnd(c *conn, r kmsg.Request) kmsg.Response {
 				e = codeTopicDenied
 			}
 			if e == codeNone && !settled(part) {
-				if _, err := part.Latest(ctx); err != nil || !settled(part) {
+				if err := catchUp(ctx, part); err != nil || !settled(part) {
 					e = codeOffsetNotAvailable
 				}
 			}

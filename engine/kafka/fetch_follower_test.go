@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"dyno/engine/ids"
+	"dyno/engine/replica"
 )
 
 // racks puts this node into rack a, the live brokers 3 and 4 into b, the live brokers 5 and 6 into c, and the fenced
@@ -226,6 +227,35 @@ func TestOffsetsOfNewLeader(t *testing.T) {
 			waited.Load() != 2*(1-int32(known)) {
 			t.Errorf("epoch %d known, by time: %+v, waited %d times", known, got, waited.Load())
 		}
+	}
+}
+
+// While a new leader cannot tell its end offset, the earliest offset is available. A search by time waits for the end.
+func TestOffsetsBeforeTheEndIsKnown(t *testing.T) {
+	_, topic, c := racks(t)
+	p := topic.parts[0]
+	list := func(timestamp int64) code {
+		req := request[*kmsg.ListOffsetsRequest](topic)
+		req.Version, req.Topics[0].Partitions[0].Timestamp = 7, timestamp
+		return code(c.ask(req).(*kmsg.ListOffsetsResponse).Topics[0].Partitions[0].ErrorCode)
+	}
+	p.with(func(p *fakePart) {
+		p.known = 0
+		p.confirm = func(context.Context) error { return replica.ErrUnavailable }
+	})
+	if first, last := list(timeEarliest), list(timeLatest); first != codeNone || last != codeOffsetNotAvailable {
+		t.Errorf("code %d for the earliest offset, and %d for the latest", first, last)
+	}
+	p.with(func(p *fakePart) {
+		p.known = 1
+		p.readErr = replica.ErrUnavailable
+		p.confirm = func(context.Context) error {
+			p.with(func(p *fakePart) { p.readErr = nil })
+			return nil
+		}
+	})
+	if got := list(1000); got != codeNone {
+		t.Errorf("code %d for a search by time, although the end became known", got)
 	}
 }
 

@@ -184,7 +184,7 @@ var (
 // Bugs in package hosting.
 var (
 	OpenUnrepaired = hosting.bug("open-unrepaired") // a replica opens although it has lost entries
-	StaleEnd       = hosting.bug("stale-end")       // a new leader reports an end offset that too few sites have confirmed
+	StaleEnd       = hosting.bug("stale-end")       // a new leader reports an unconfirmed end offset
 )
 
 // Bugs in package reclaim.

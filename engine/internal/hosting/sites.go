@@ -27,8 +27,16 @@ const visibleTimeout = time.Second
 // ErrEndUnknown means that a new leader cannot tell which of its newest records the previous leader has acknowledged.
 // Its high watermark may omit such records, so the leader must not present it as the end of the partition. Clients get
 // OFFSET_NOT_AVAILABLE, as from a new leader of Kafka whose high watermark has not caught up (KIP-207).
-var ErrEndUnknown = fmt.Errorf("%w: too few sites have confirmed the newest records to the new leader (%s)",
-	replica.ErrUnavailable, metadata.MinSitesKey)
+var ErrEndUnknown error = endUnknownError{}
+
+type endUnknownError struct{}
+
+func (endUnknownError) Error() string {
+	return "the end offset is unknown: too few sites have confirmed the newest records to the new leader"
+}
+
+// Unwrap selects the Kafka error code.
+func (endUnknownError) Unwrap() error { return replica.ErrUnavailable }
 
 // SetSites records which site each replica of the partition is in. Only one goroutine may call it.
 func (r *Replica) SetSites(s replica.Sites) {
