@@ -104,14 +104,17 @@ func (c *Client) planConsume(ctx context.Context, topic string, o Consume) (
 	}
 	from, ends = map[int32]kgo.Offset{}, map[int32]int64{}
 	for p := range selected[topic] {
-		end := b.end[topic][p].Offset
-		offset, _, err := b.resolve(o.From, topic, p, &end)
+		end, err := b.lookup(b.end, topic, p)
+		if err != nil && o.UntilEnd {
+			return nil, nil, err
+		}
+		offset, _, err := b.resolve(o.From, topic, p, end)
 		if err != nil {
 			return nil, nil, err
 		}
 		from[p] = kgo.NewOffset().At(offset)
-		if offset < end {
-			ends[p] = end
+		if end != nil && offset < *end {
+			ends[p] = *end
 		}
 	}
 	return from, ends, nil

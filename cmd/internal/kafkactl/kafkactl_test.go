@@ -183,6 +183,34 @@ func TestConsumeFrom(t *testing.T) {
 	})
 }
 
+// A leader that cannot tell its end offset still serves records. Only a command that needs the end offset fails.
+func TestConsumeWithoutEndOffset(t *testing.T) {
+	simtest.Run(t, func(t *simtest.T) {
+		b := newBed(t)
+		b.fill()
+		b.cluster.ControlKey(kmsg.ListOffsets.Int16(), func(r kmsg.Request) (kmsg.Response, error, bool) {
+			b.cluster.KeepControl()
+			req := r.(*kmsg.ListOffsetsRequest)
+			topic := kmsg.ListOffsetsResponseTopic{Topic: "t"}
+			for _, asked := range req.Topics[0].Partitions {
+				p := kmsg.NewListOffsetsResponseTopicPartition()
+				p.Partition, p.Offset = asked.Partition, 0
+				if asked.Timestamp == -1 {
+					p.ErrorCode = kerr.OffsetNotAvailable.Code
+				}
+				topic.Partitions = append(topic.Partitions, p)
+			}
+			resp := req.ResponseKind().(*kmsg.ListOffsetsResponse)
+			resp.Topics = append(resp.Topics, topic)
+			return resp, nil, true
+		})
+		o := Consume{From: b.position("earliest"), Partitions: []int32{1}, Count: 2, Format: "%v "}
+		b.prints(b.Consume(t.Context(), "t", o), "10 11 ")
+		o.UntilEnd = true
+		b.fails(b.Consume(t.Context(), "t", o), "OFFSET_NOT_AVAILABLE")
+	})
+}
+
 func TestConsumeCommitted(t *testing.T) {
 	simtest.Run(t, func(t *simtest.T) {
 		b := newBed(t)

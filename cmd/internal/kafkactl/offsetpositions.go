@@ -107,13 +107,14 @@ func (b *bounds) of(topic string, partition int32) (start, end *int64, err error
 // log is replaced by the nearest end of the log, and clamped is then true.
 func (b *bounds) resolve(at Position, topic string, partition int32, base *int64) (_ int64, clamped bool, _ error) {
 	start, end, err := b.of(topic, partition)
+	if at.kind == earliest && start != nil { // a new leader can know its log start before it knows its end
+		return *start, false, nil
+	}
 	if err != nil {
 		return 0, false, err
 	}
 	want := &at.n
 	switch at.kind {
-	case earliest:
-		want = start
 	case latest:
 		want = end
 	case shift:
