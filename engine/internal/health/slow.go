@@ -59,7 +59,8 @@ type linkMeter struct {
 	best      time.Duration // the shortest round trip ever
 	usual     time.Duration // like best, but it follows a lasting rise
 	last      time.Duration // the shortest round trip in the last second that had one
-	busy      bool          // this node has sent entries in the last second
+	busy      bool          // entries may be on their way, so only a probe behind them shows the link's latency
+	sentUntil time.Duration // this node's time at the end of the last second in which it has sent entries
 
 	others          time.Duration // the median of this node's other links
 	othersCongested bool          // most of this node's other links are congested
@@ -133,7 +134,13 @@ func (v *View) measure(local *Local, now time.Time) {
 		m.last = cmp.Or(m.least, m.last)
 		m.least = 0
 		m.usual = min(max(m.usual+rise, m.best), m.last)
-		m.busy = bytes > 0
+		if bytes > 0 {
+			m.sentUntil = now.Sub(v.started)
+		}
+		// With a full send window, this node sends no entries for seconds, although the link has a queue.
+		direct := n.link.works && n.via.Load() == 0
+		queued := m.busy && direct && m.echoed < m.sentUntil
+		m.busy = bytes > 0 || queued
 		sent, received = sent+bytes, received+n.received.Swap(0)
 		current = max(current, n.sentCurrent.Swap(0))
 		n.roundTrip.Store(int64(m.last))

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"dyno/engine/ids"
+	"dyno/engine/transport"
 )
 
 const ms = time.Millisecond
@@ -86,6 +87,26 @@ func TestSlow(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A heartbeat overtakes queued entries, so it must not measure the link until a probe has arrived behind them.
+func TestHeartbeatsMeasureNoLinkWithAQueue(t *testing.T) {
+	inMesh(t, 2, func(t *testing.T, m *mesh) {
+		sender, queued := m.nodes[0], true
+		sender.loses = func(_ ids.NodeID, lane transport.Lane, _ *transport.Envelope) bool {
+			return queued && lane == transport.Bulk
+		}
+		m.load(1<<20, 0)
+		m.run(heartbeat)
+		m.load(0, 0)
+		if m.run(3 * time.Second); m.nodes[1].view.find(1).report.has(timed) {
+			t.Error("the heartbeats are timed, although no probe has arrived")
+		}
+		queued = false
+		if m.run(2 * time.Second); !m.nodes[1].view.find(1).report.has(timed) {
+			t.Error("the node still sends probes over an idle link")
+		}
+	})
 }
 
 // queueLinks adds a delay to the links of node 2, and another delay to all other links.

@@ -15,14 +15,18 @@ func TestLongSaturatedHourMovesNoLeader(t *testing.T) {
 }
 
 func TestLongSaturatedLinksMoveNoLeader(t *testing.T) {
-	checkNoLeaderMoves(t, 5*time.Minute, func(r *rig, more func() bool) {
-		r.scaleDisks(100)
-		for node := 1; node <= r.nodes; node++ {
-			r.c.net.SetLink(node, &memnet.SlowLink{BytesPerSecond: r.disk.BytesPerSecond})
-			defer r.c.net.SetLink(node, nil)
-		}
-		r.saturate(more)
-	})
+	for name, fair := range map[string]bool{"one queue": false, "fair queueing": true} {
+		t.Run(name, func(t *testing.T) {
+			checkNoLeaderMoves(t, 5*time.Minute, func(r *rig, more func() bool) {
+				r.scaleDisks(100)
+				for node := 1; node <= r.nodes; node++ {
+					r.c.net.SetLink(node, &memnet.SlowLink{BytesPerSecond: r.disk.BytesPerSecond, FairQueueing: fair})
+					defer r.c.net.SetLink(node, nil)
+				}
+				r.saturate(more)
+			})
+		})
+	}
 }
 
 // Each burst fills the disks for 20 s, and comes when the nodes have forgotten the previous burst.
