@@ -501,8 +501,11 @@ func (p *fakePart) Unsubscribe(s partition.Subscriber) {
 }
 
 func (p *fakePart) Latest(ctx context.Context) (partition.Offsets, error) {
-	if p.confirm != nil {
-		if err := p.confirm(ctx); err != nil {
+	p.mu.Lock()
+	confirm := p.confirm
+	p.mu.Unlock()
+	if confirm != nil {
+		if err := confirm(ctx); err != nil {
 			return partition.Offsets{}, err
 		}
 	}
