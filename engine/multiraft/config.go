@@ -69,7 +69,8 @@ type Config struct {
 	// TailBytes limits the total size of all groups' entries that are cached in memory. The default is 64 MiB.
 	TailBytes int64
 	// MailboxBytesMax limits the bytes that are queued for one worker. It applies separately to proposals and to peer
-	// messages. Beyond the limit, proposals fail with ErrOverloaded and messages are dropped. The default is 64 MiB.
+	// messages. Beyond the limit, proposals fail with ErrOverloaded and messages are dropped. Control messages, such as
+	// heartbeats, can exceed the limit by an eighth. The default is 64 MiB.
 	MailboxBytesMax int64
 	// ProposalBytesMax replaces MailboxBytesMax for proposals if it is larger.
 	ProposalBytesMax int64

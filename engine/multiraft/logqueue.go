@@ -64,10 +64,12 @@ func (b *mailbox) takeControl() (control []message) {
 	defer b.mu.Unlock()
 	b.in.messages = slices.DeleteFunc(b.in.messages, func(m message) bool {
 		if isControl(&m) {
-			control, b.in.messageBytes = append(control, m), b.in.messageBytes-transport.Size(&m.m)
+			control = append(control, m)
 		}
 		return isControl(&m)
 	})
+	b.in.messageBytes -= b.in.controlBytes
+	b.in.controlBytes = 0
 	return control
 }
 
@@ -77,7 +79,6 @@ func (b *mailbox) takeAllButMessages(empty inbox) inbox {
 	defer b.mu.Unlock()
 	full := b.in
 	b.in, b.filled = empty, false
-	b.in.messages, full.messages = full.messages, b.in.messages
-	b.in.messageBytes, full.messageBytes = full.messageBytes, 0
+	b.in.swapMessages(&full)
 	return full
 }

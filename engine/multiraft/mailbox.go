@@ -18,6 +18,14 @@ type inbox struct {
 	tick     bool // at least one tick has passed; several ticks count as one
 
 	messageBytes, propBytes int64
+	controlBytes            int64 // the part of messageBytes that is in control messages
+}
+
+// swapMessages exchanges the messages of two inboxes.
+func (in *inbox) swapMessages(other *inbox) {
+	in.messages, other.messages = other.messages, in.messages
+	in.messageBytes, other.messageBytes = other.messageBytes, in.messageBytes
+	in.controlBytes, other.controlBytes = other.controlBytes, in.controlBytes
 }
 
 type message struct {
@@ -124,7 +132,8 @@ func (b *mailbox) tick(calls ...func()) {
 	})
 }
 
-// essentialShare divides the mailbox's limit to give the additional room for the proposals of essential groups.
+// essentialShare divides the mailbox's limit to give the additional room for the proposals of essential groups, and
+// the room that is always open to control messages.
 const essentialShare = 8
 
 // propose queues a proposal. It is on the hot path, so it does not use the put method, which needs a closure.
@@ -153,23 +162,36 @@ func (b *mailbox) propose(g *Group, p *replica.Proposal) error {
 	return nil
 }
 
-// message queues a peer's message, or drops it if the mailbox is full. Raft resends dropped messages. A snapshot needs
-// only one free byte, because a snapshot may be larger than the mailbox, and a busy worker's mailbox is rarely empty.
+// message queues a peer's message, or drops it if the mailbox is full. Raft resends dropped messages.
 func (b *mailbox) message(g *Group, m *raftpb.Message) {
-	size := transport.Size(m)
-	room := size
-	if m.Type == raftpb.MsgSnap {
-		room = 1
-	}
+	size, lane := transport.Size(m), transport.LaneOf(m)
 	b.mu.Lock()
-	if b.closed || b.in.messageBytes > 0 && b.in.messageBytes+room > b.max {
+	if b.closed || !b.hasRoom(lane, size) {
 		b.dropped++
 		b.mu.Unlock()
 		return
 	}
 	b.in.messages = append(b.in.messages, message{g, *m})
 	b.in.messageBytes += size
+	if lane == transport.Control {
+		b.in.controlBytes += size
+	}
 	b.unlockAndWake()
+}
+
+// hasRoom reports whether the mailbox accepts a peer's message. The caller holds mu.
+func (b *mailbox) hasRoom(lane transport.Lane, size int64) bool {
+	fits := b.in.messageBytes == 0 || b.in.messageBytes+size <= b.max
+	switch lane {
+	case transport.Snapshot:
+		// A snapshot may be larger than the mailbox, and a busy worker's mailbox is rarely empty.
+		return fits || b.in.messageBytes < b.max
+	case transport.Control:
+		// Appends that wait for a slow disk can keep the mailbox full for seconds. Without the heartbeats and their
+		// responses, the worker's groups would hold elections.
+		return fits || b.in.controlBytes+size <= b.max/essentialShare
+	}
+	return fits
 }
 
 // take returns the mailbox's contents and replaces them with the given empty inbox. If the leave flag is set, peer
@@ -179,8 +201,7 @@ func (b *mailbox) take(empty inbox, leave bool) inbox {
 	full := b.in
 	b.in, b.filled = empty, false
 	if leave && len(full.messages) > 0 {
-		b.in.messages, full.messages = full.messages, b.in.messages
-		b.in.messageBytes, full.messageBytes = full.messageBytes, 0
+		b.in.swapMessages(&full)
 		b.unlockAndWake()
 		return full
 	}
