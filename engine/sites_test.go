@@ -21,11 +21,10 @@ import (
 	"dyno/engine/replica"
 )
 
-// newTwoSites returns a cluster with nodes 1 and 2 at site a, node 3 at site b, and an empty node in each spare rack.
-// Its topic t requires both sites.
-func newTwoSites(t *testing.T, spareRacks ...string) *testCluster {
-	racks := append([]string{"a/1", "a/2", "b/1"}, spareRacks...)
-	c := newTestCluster(t, len(racks), noAutoRebalance, func(cfg *Config) { cfg.Rack, racks = racks[0], racks[1:] })
+// newTwoSites returns a cluster with nodes 1 and 2 at site a, and node 3 at site b. Its topic t requires both sites.
+func newTwoSites(t *testing.T) *testCluster {
+	racks := []string{"a/1", "a/2", "b/1"}
+	c := newTestCluster(t, 3, noAutoRebalance, func(cfg *Config) { cfg.Rack, racks = racks[0], racks[1:] })
 	c.awaitNewestLevel()
 	if _, err := c.nodes[0].meta.Change(c.ctx(), &metadata.CreateTopic{
 		Name: "t", ID: ids.TopicID{1}, Partitions: [][]ids.NodeID{{1, 2, 3}},
@@ -98,44 +97,6 @@ func TestSites(t *testing.T) {
 		}
 		c.wantRecords(102)
 	})
-}
-
-// A move during a site's outage forces the replicas to store a commit index beyond the visible records. A restart must
-// not expose the hidden records.
-func TestMoveDuringAnOutageExposesNothing(t *testing.T) {
-	for name, stop := range map[string]func(*testCluster, ...ids.NodeID){
-		"shutdown": (*testCluster).stop, "power cut": (*testCluster).powerCut,
-	} {
-		t.Run(name, func(t *testing.T) {
-			simulate(t, func(t *testing.T) {
-				c := newTwoSites(t, "a/3")
-				c.produce("t", 0, 100)
-				c.wantTwoSitesEnforced()
-				c.powerCut(3)
-				one := c.client(kgo.DefaultProduceTopic("t"), kgo.RequiredAcks(kgo.LeaderAck()),
-					kgo.DisableIdempotentWrite())
-				if err := one.ProduceSync(c.ctx(), kgo.StringRecord("100")).FirstErr(); err != nil {
-					t.Fatal(err)
-				}
-				if err := c.nodes[0].reassign(c.ctx(), "t", 0, []ids.NodeID{1, 2, 3, 4}); err != nil {
-					t.Fatal(err)
-				}
-				c.awaitReassigned("t", 0, 1, 2, 3, 4)
-				siteA := []ids.NodeID{1, 2, 4}
-				stop(c, siteA...)
-				c.start(siteA...)
-				for _, node := range siteA {
-					h := c.localReplica(node, "t")
-					until(t, "the hidden record is applied", func() bool { return h.Offsets().LogEnd == 101 })
-					if end := h.Offsets().HighWatermark; end > 100 {
-						t.Errorf("node %d has high watermark %d, but the other site has only 100 records", node, end)
-					}
-				}
-				c.start(3)
-				c.wantRecords(101)
-			})
-		})
-	}
 }
 
 // After a power cut, site a cannot tell whether its newest records were acknowledged. Until it can, it must refuse each

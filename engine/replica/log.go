@@ -126,24 +126,6 @@ func (s *storage) heads(lo, hi ids.LogIndex) (entries []raftpb.Entry) {
 	return entries
 }
 
-// lastChange returns the index of the newest membership change in [first, last], or 0 if there is none.
-func (s *storage) lastChange(first, last ids.LogIndex) (change ids.LogIndex, err error) {
-	const readBytesMax = 1 << 20
-	for first <= last {
-		entries, err := s.log.Entries(first, last+1, readBytesMax)
-		if err != nil {
-			return 0, err
-		}
-		for i := range entries {
-			if entries[i].Type != raftpb.EntryNormal {
-				change = idxOf(&entries[i])
-			}
-		}
-		first += ids.LogIndex(len(entries))
-	}
-	return change, nil
-}
-
 func (s *storage) translate(err error) error {
 	switch {
 	case err == nil:

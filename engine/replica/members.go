@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
-	"slices"
 
 	"go.etcd.io/raft/v3/raftpb"
 
@@ -153,36 +152,15 @@ func (r *Replica) applyConf(e *raftpb.Entry) error {
 	return nil
 }
 
-// flushBefore writes the commit index to the log before a membership change. The change is the last of the given
-// entries, which are about to be appended.
-//
-// A leader proposes a change only after it has applied the previous change, and sends a commit index that covers the
-// previous change. A replica must not store the new change without recording that the previous change is committed.
-// Otherwise it would restart with the membership from before both changes. A majority of that old membership could then
-// elect the replica without intersecting a majority of the newest membership.
-func (r *Replica) flushBefore(entries []raftpb.Entry, out *Output) {
+// flushBefore writes the commit index to the log before the membership change at the given index. A leader proposes a
+// change only after it has applied the previous change, and sends a commit index that covers the previous change. A
+// replica must not store the new change without recording that the previous change is committed. Otherwise it would
+// restart with the membership from before both changes. A majority of that old membership could then elect the replica
+// without intersecting a majority of the newest membership.
+func (r *Replica) flushBefore(index uint64, out *Output) {
 	state := r.newest
-	state.Commit = min(state.Commit, entries[len(entries)-1].Index-1)
-	if state.Commit > max(r.saved.Commit, uint64(r.visibleIndex)) { // see minsites.go
-		state.Commit = min(state.Commit, uint64(r.previousChange(entries)))
-	}
+	state.Commit = min(state.Commit, index-1)
 	if state.Commit > r.saved.Commit {
 		r.save(state, out)
 	}
-}
-
-// previousChange returns the index of the newest membership change before the last of the given entries, which are
-// about to be appended. If the log cannot be read, it returns an upper bound of that index.
-func (r *Replica) previousChange(entries []raftpb.Entry) ids.LogIndex {
-	for _, e := range slices.Backward(entries[:len(entries)-1]) {
-		if e.Type != raftpb.EntryNormal {
-			return ids.LogIndex(e.Index)
-		}
-	}
-	logEnd := idxOf(&entries[0]) - 1
-	unapplied, err := r.store.lastChange(r.applied+1, logEnd)
-	if err != nil {
-		return logEnd
-	}
-	return max(unapplied, r.store.confAt)
 }

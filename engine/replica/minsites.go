@@ -20,10 +20,10 @@ import (
 //     sites. It sends the index to followers in RejectHint, a field that Raft does not use in a leader's messages.
 //   - A follower uses the visible index that the leader sends.
 //   - A restarted member takes the visible index from the commit index in its hard state. The stored commit index is
-//     never higher than the visible index, unless it is the index of a membership change, which Raft must not forget.
-//     In that case the member starts with only the entries of its checkpoint visible.
+//     never higher than the visible index, unless a membership change forces it higher.
 //
-// So if N sites are required, a record that has been read survives the loss of N-1 sites.
+// So if N sites are required, a record that has been read survives the loss of N-1 sites. There is one exception: a
+// member that stores a membership change and then restarts exposes all entries that were committed before the change.
 
 // Sites maps the members of a group to their sites, and sets how many sites must store an entry before it becomes
 // visible. The zero value imposes no requirement.
@@ -73,20 +73,6 @@ func (r *Replica) setVisibleIndex(upTo ids.LogIndex) {
 	if s, ok := r.sm.(VisibilityLimiter); ok {
 		s.Show(upTo)
 	}
-}
-
-// restoreVisibleIndex sets the visible index of a restarted member. It must run before the replay.
-func (r *Replica) restoreVisibleIndex() {
-	if r.cfg.Sites.Min <= 1 {
-		return
-	}
-	visible := r.applied // the owner's checkpoint contains only visible entries
-	if commit := ids.LogIndex(r.store.hard.Commit); commit > max(r.applied, r.store.confAt) {
-		if change, err := r.store.lastChange(commit, commit); err == nil && change == 0 {
-			visible = commit
-		}
-	}
-	r.setVisibleIndex(visible)
 }
 
 // advanceVisibleIndex updates the index of the last entry that readers may see. It does nothing on a follower.

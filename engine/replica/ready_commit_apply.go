@@ -178,7 +178,7 @@ func (r *Replica) record(entries []raftpb.Entry, out *Output) {
 	for i := range entries {
 		e := &entries[i]
 		if e.Type != raftpb.EntryNormal {
-			r.flushBefore(entries[:i+1], out)
+			r.flushBefore(e.Index, out)
 		}
 		if mutant.KeepSuffix.On() && e.Index <= uint64(r.store.log.Last()) {
 			continue

@@ -120,7 +120,6 @@ func New(cfg Config, log Log, sm StateMachine) (*Replica, error) {
 	}
 	r.store.advanceTerm(cfg.Term)
 	r.setConf(r.conf, members.At)
-	r.restoreVisibleIndex()
 	if err := r.replay(); err != nil {
 		return nil, fmt.Errorf("group %d: %w", cfg.Group, err)
 	}
@@ -134,6 +133,9 @@ func New(cfg Config, log Log, sm StateMachine) (*Replica, error) {
 	r.newest, r.saved = r.store.hard, r.store.hard
 	r.reads.seed, r.reads.replica = cfg.ReadSeed, uint64(cfg.ID)
 	r.observe()
+	if cfg.Sites.Min > 1 {
+		r.setVisibleIndex(max(r.applied, r.commit)) // visible before the restart; see minsites.go
+	}
 	r.SetSites(cfg.Sites)
 	r.promiseVote()
 	return r, nil

@@ -32,7 +32,6 @@ type sim struct {
 	open        []*simWaiter    // every proposal ever made
 	reads       []*simRead
 	votePromise time.Duration // used by all voters; 0 disables leases
-	sites       replica.Sites // used by the nodes that start afterwards
 	now         time.Duration // shared clock, advanced by the test
 	quiet       int           // ticks that a quiet node did not need
 	history     []string      // one line per significant event, to compare runs
@@ -52,16 +51,7 @@ type simNode struct {
 	incoming []replica.Snapshot // snapshots that are not installed yet
 	last     replica.Snapshot   // last installed snapshot; its state survives a crash
 	installs int
-	shown    ids.LogIndex // index of the last entry that the state machine may expose
 }
-
-// limitedMachine tells its node which entries are visible.
-type limitedMachine struct {
-	*replicatest.Machine
-	node *simNode
-}
-
-func (m limitedMachine) Show(upTo ids.LogIndex) { m.node.shown = upTo }
 
 type simAppend struct {
 	records []wal.Record
@@ -172,14 +162,13 @@ func (n *simNode) start() {
 	for i := range n.s.nodes {
 		voters = append(voters, ids.ReplicaID(i+1))
 	}
-	n.shown = replica.ShowAll
 	rep, err := replica.New(replica.Config{
 		Group: 1, ID: ids.ReplicaID(n.id), Voters: voters, ElectionTicks: 10, HeartbeatTicks: 2,
 		UncommittedBytesMax: 64, QueueBytesMax: 64, MessageBytesMax: 40, InflightBytesMax: 200, ApplyBytesMax: 30,
 		ReadSeed: uint64(len(n.s.history)), Take: n.take, SnapshotTicks: 20, QuietTicks: 6,
-		VotePromise: n.s.votePromise, Clock: func() time.Duration { return n.s.now }, Sites: n.s.sites,
+		VotePromise: n.s.votePromise, Clock: func() time.Duration { return n.s.now },
 		Replay: func(lo, hi ids.LogIndex) ([]raftpb.Entry, error) { return n.log.Entries(lo, hi, 30) },
-	}, n.log, limitedMachine{n.sm, n})
+	}, n.log, n.sm)
 	if err != nil {
 		n.s.t.Fatalf("node %d: %v", n.id, err)
 	}
