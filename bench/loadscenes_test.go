@@ -238,13 +238,15 @@ func TestGroupsThatOnlyConsume(t *testing.T) {
 	simulate(t, func(t *testing.T, c *simCluster, cfg loadgen.Config, agents int) {
 		reader, writer := cfg, cfg
 		reader.ConsumeOnly, reader.Groups, writer.Duration = true, 3, 20*time.Second
+		// The client can send its first fetch with only some of its partitions. The others then wait for up to 500 ms.
+		reader.Warmup = time.Second
 		var wg sync.WaitGroup
 		wg.Go(func() { _, _ = loadgen.Run(c.context(t), writer) })
 		r := mustRun(c.context(t), t, reader, agents)
 		if wg.Wait(); r.Sent != 0 || math.Abs(r.MsgsPerS-300) > 6 || r.E2E == nil || r.E2E.P99 > 10e6 {
-			t.Errorf("following: %+v", r.Report)
+			t.Errorf("following: e2e %+v, %+v", r.E2E, r.Report)
 		}
-		reader.FromStart, reader.Duration = true, 0
+		reader.FromStart, reader.Warmup, reader.Duration = true, 0, 0
 		if r = mustRun(c.context(t), t, reader, agents); *r.Consumed != 3*2000 || r.Detail.Confirmed != 3*2000 {
 			t.Errorf("from the start: %d consumed, %+v", *r.Consumed, r.Report)
 		}
