@@ -306,7 +306,7 @@
 // After acknowledging several submissions the flusher yields once, so that submissions triggered by those
 // acknowledgements join the next frame. A lone record waits only on a disk that has shown a limit. There, a frame takes
 // at most about 100 ms, and the flusher leaves time between frames if commits crowd the disk or other work waits for
-// it. That pause lasts up to 20 ms, or up to 250 ms while reclaiming is behind; see package iosched.
+// it. That pause lasts up to 16 ms, or up to 250 ms while reclaiming is behind; see package iosched.
 //
 // The flusher copies a frame's records into one buffer and writes the buffer with direct I/O. On a virtual machine, a
 // new page in the page cache can cost more than copying the data. With direct I/O, the log reaches 0.96x to 1.23x the

@@ -22,7 +22,7 @@
 //     their rate limit (readahead.go), and one that waits until old entries may be appended (backlog.go).
 //
 // There is no batching timer. Proposals that arrive while a worker or the disk is busy form the next batch, so batches
-// grow with the load. A single record waits only on a limited disk, where the log spaces its commits by up to 20 ms, or
+// grow with the load. A single record waits only on a limited disk, where the log spaces its commits by up to 16 ms, or
 // by up to 250 ms while reclaiming is behind (see package iosched). A design that flushes on a timer or at N entries is
 // better only if one partition has more than N concurrent writers (see results/20261128.02-batching-part).
 //

@@ -254,7 +254,9 @@ func (l *limit) cut(delivered float64) {
 	if same && attempt { // Other work stops during a stall, so the stalled windows understate the limit.
 		delivered = max(delivered, min(l.delivered, (1+sameRate)*l.lastCut))
 	}
-	if same {
+	// An unconfirmed cut has followed large steps, or has expired. The cut that confirms it replaces it.
+	confirms := same && attempt && !l.known()
+	if same && !confirms {
 		delivered = l.lastCut + cutWeight*(delivered-l.lastCut)
 	}
 	trusted := l.state == holding || l.state == probing

@@ -202,6 +202,30 @@ func TestRoughCutKeepsTheLimit(t *testing.T) {
 	}
 }
 
+func TestSecondCutReplacesTheFirst(t *testing.T) {
+	for _, first := range []float64{0.8, 1.3} {
+		l := newLimit(0)
+		stallAt(&l, first*rate, 0)
+		for l.holdLeft > 0 {
+			l.judge(commitWindow(rate/2, 0.5))
+		}
+		stallAt(&l, rate, 0)
+		if !l.known() || l.lastCut != rate {
+			t.Errorf("after a first cut at %v of the limit, the limit is %.3g (known: %v)", first, l.lastCut, l.known())
+		}
+	}
+}
+
+// The end of the same stall confirms nothing, and other work has stopped meanwhile.
+func TestCutDuringTheFirstHoldIsRough(t *testing.T) {
+	l := newLimit(0)
+	stallAt(&l, rate, 0)
+	stallAt(&l, 0.7*rate, 0)
+	if l.known() || l.lastCut < 0.89*rate {
+		t.Errorf("the limit is %.3g (known: %v)", l.lastCut, l.known())
+	}
+}
+
 func TestBurstBeforeAStallIsNoLimit(t *testing.T) {
 	l := newLimit(0)
 	for _, bytesPerSecond := range []float64{2 * rate, rate} {

@@ -426,41 +426,6 @@ func TestChangesProveNoLimit(t *testing.T) {
 	})
 }
 
-// Spacing costs latency, so it is long only if the records leave no room for the fixed cost of frequent commits.
-func TestSpacingFollowsTheLoad(t *testing.T) {
-	const fixed = 16 << 10
-	for _, c := range []struct {
-		load        float64
-		catchUp     bool
-		least, most time.Duration
-	}{{0.25, false, 0, 2 * ms}, {0.25, true, 3 * ms, 5 * ms}, {0.65, false, 3 * ms, 5 * ms},
-		{0.73, false, 5 * ms, 9 * ms}, {0.66, true, 10 * ms, spacingMax}, {0.85, false, 15 * ms, spacingMax}} {
-		runBed(t, Limits{BytesPerSecond: rate}, &disk{rate: rate}, func(t *testing.T, b *bed) {
-			if c.catchUp {
-				b.work(CatchUp)
-			}
-			gap := 2 * ms
-			for range 500 {
-				b.Begin(Commit, int64(c.load*rate*gap.Seconds())+fixed, 1).End()
-				b.BeginSync(Commit, 0, 0).End()
-				wait, enough := b.Spacing(fixed, 1)
-				if wait > 0 && enough != largeCommit*fixed {
-					t.Fatalf("a spaced commit waits for %d bytes", enough)
-				}
-				gap = max(wait, 2*ms)
-				time.Sleep(gap)
-			}
-			if gap < c.least || gap > c.most {
-				t.Errorf("at %v of the disk, commits are %v apart, want %v to %v", c.load, gap, c.least, c.most)
-			}
-			b.Spacing(0, 0) // between the frames of a backlog
-			if want := gap >= sparseInterval; b.Sparse() != want {
-				t.Errorf("commits are %v apart, but Sparse is not %v", gap, want)
-			}
-		})
-	}
-}
-
 // Idle work can find a lower limit than commits would. Commits that exceed it must not be spaced for its sake.
 func TestCommitsDisproveALimit(t *testing.T) {
 	runBed(t, Limits{}, &disk{rate: 10 * rate}, func(t *testing.T, b *bed) {

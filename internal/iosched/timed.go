@@ -18,10 +18,11 @@ const (
 	// Commits crowd the disk if they take more than the share crowded. They are then spaced, so that their fixed cost
 	// fills what their records and a waiting class leave of the share spacedShare. That cost gets between the shares
 	// fixedShareMin and fixedShareMax, and a commit waits at most spacingMax. The journal of a real file system costs
-	// more than its price, so a spacedShare of 0.9 has filled a throttled disk at a load of three quarters.
+	// more than its price, so a spacedShare of 0.9 has filled a throttled disk at a load of three quarters. If the
+	// spacing is long, a client with five requests in flight has a median latency of about twice the spacing.
 	crowded, spacedShare         = 0.72, 0.84
 	fixedShareMin, fixedShareMax = 1.0 / 32, 1.0 / 5
-	spacingMax                   = 20 * time.Millisecond
+	spacingMax                   = 16 * time.Millisecond
 	// sparseInterval is the spacing from which Scheduler.Sparse is true.
 	sparseInterval = 4 * time.Millisecond
 	// A commit that is largeCommit times its fixed cost need not wait.
@@ -46,6 +47,8 @@ type commits struct {
 	limited    time.Duration // when a backlog last exceeded the largest frame
 	next       time.Duration // when Spacing lets the next commit begin; an earlier time is credit
 	unspaced   float64       // the cost of the commits since the last call of Spacing
+	writing    time.Duration // how long the writes of those commits took
+	gathered   float64       // the bytes that were prepaid during commits, since the last write began
 }
 
 func (c *commits) overdue(now time.Duration) bool { return c.deadline > 0 && now > c.deadline }
@@ -110,8 +113,14 @@ func (s *Scheduler) TryBegin(c Class, bytes, ops int64) (op Op, retry time.Durat
 func (s *Scheduler) startOp(c Class, cost float64, kind int) Op {
 	op := Op{s: s, latency: &s.latencies[c][kind], commit: c == Commit, sync: kind == 1,
 		began: s.now(), transfer: s.diskTime(cost, 1)}
-	if l := &s.limit; !l.known() { // The rate may be a false alarm, whose long transfers would hide the real limit.
-		op.transfer = s.diskTime(cost, l.withReads()/l.rate)
+	gathered := 0.0
+	if op.commit && !op.sync {
+		gathered, s.commits.gathered = s.commits.gathered, 0
+	}
+	// Long transfers must not hide an unknown limit. The rate may be a false alarm. Or the rate is too high, and each
+	// frame gathers more prepaid bytes than the frame before it.
+	if l := &s.limit; !l.known() {
+		op.transfer = s.diskTime(max(cost-gathered, 0), l.withReads()/l.rate)
 	}
 	if op.commit {
 		if s.keepsCommitWhole(&op) {
@@ -157,6 +166,7 @@ func (op Op) End() {
 			s.commits.whole = 0
 		} else {
 			s.commits.whole = min(s.commits.whole, now+syncGap)
+			s.commits.writing += took
 		}
 		s.drain(now, took-op.transfer-op.latency.usual, op.sync)
 	} else {
@@ -201,9 +211,13 @@ func (s *Scheduler) Spacing(fixedBytes, fixedOps int64) (wait time.Duration, eno
 	defer s.mu.Unlock()
 	c := &s.commits
 	cost, fixed := c.unspaced, s.cost(fixedBytes, fixedOps)
-	c.unspaced = 0
-	c.noteRecords(max(cost-fixed, 0))
 	isCrowded := time.Duration(c.bucket)-c.last > 2*burstTime // one large frame is no crowd
+	records := max(cost-fixed, 0)
+	if isCrowded { // The limit can be too high, and would then show room on a disk that writes all the time.
+		records = max(records, c.writing.Seconds()*s.limit.rate)
+	}
+	c.noteRecords(records)
+	c.unspaced, c.writing = 0, 0
 	if isCrowded && s.limit.known() {
 		wait, enough = s.yieldToReclaim(cost)
 	}

@@ -44,8 +44,9 @@ func TestLongLimitedDiskLatency(t *testing.T) {
 					if f.p99 > p99MaxAt[share] || f.produced < 0.98*share {
 						r.test.Errorf("want a p99 of at most %v at the offered rate", p99MaxAt[share])
 					}
-					if nodes == 1 && f.p50 > 38*ms { // a record that misses the next commit waits 20 ms longer
-						r.test.Error("want a p50 of at most 38 ms")
+					// The p50 is 33 to 34 ms. If a worker holds proposals while commits are spaced, it is 36 to 37 ms.
+					if p50Max := 35*ms + ms/2; nodes == 1 && f.p50 > p50Max {
+						r.test.Errorf("want a p50 of at most %v", p50Max)
 					}
 					if perByte := f.used / f.produced; share == 0.75 && perByte > 1.25 {
 						r.test.Errorf("the disk moved %.2f bytes per byte, want at most 1.25", perByte)
