@@ -67,6 +67,7 @@ func (n *Node) describeSelf() health.Local {
 	l.FollowerRead = n.replicas.TakeFollowerRead()
 	l.ReplicasMax = int(n.replicasMax.Load())
 	l.Disk.Syncs, l.Disk.Bytes, l.Disk.Time = n.log.Work()
+	l.DiskBacklog = n.disk.HadBacklog(time.Second)
 	l.Clients.Received, l.Clients.Sent = n.front.Traffic()
 	return l
 }

@@ -311,6 +311,16 @@ func (s *Scheduler) FrameBytes(backlog int64) int64 {
 	return int64(min(most, math.MaxInt32))
 }
 
+// HadBacklog reports whether a backlog has exceeded the largest frame within the given time.
+func (s *Scheduler) HadBacklog(within time.Duration) bool {
+	if s == nil {
+		return false
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.commits.limited > 0 && s.now()-s.commits.limited < within
+}
+
 // QueueBytes returns the backlog of commits that keeps the disk busy, or 0 if the disk's limit is not known. A longer
 // backlog only adds latency. QueueBytes takes no lock.
 func (s *Scheduler) QueueBytes() int64 {

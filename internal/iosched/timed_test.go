@@ -103,3 +103,18 @@ func TestGatheredBytesShowAnUnknownLimit(t *testing.T) {
 		})
 	}
 }
+
+func TestOnlyAnOverloadHasABacklog(t *testing.T) {
+	for load, want := range map[float64]bool{0.8: false, 2: true} {
+		runBed(t, Limits{BytesPerSecond: rate}, &disk{rate: rate}, func(t *testing.T, b *bed) {
+			b.produce(load * rate)
+			if time.Sleep(3 * time.Second); b.HadBacklog(time.Second) != want {
+				t.Errorf("at %v of the disk, HadBacklog is not %v", load, want)
+			}
+			b.stop.Store(true)
+			if time.Sleep(2 * time.Second); b.HadBacklog(time.Second) {
+				t.Errorf("a load of %v has a backlog after its end", load)
+			}
+		})
+	}
+}

@@ -19,7 +19,8 @@ import (
 //
 // No node is slow if all are. Load raises a latency too, so another disk counts only if it stores at least half as many
 // bytes. Links have a stricter rule, because a handover moves traffic, and would overload the next node too: a node's
-// links are not slow while they carry clearly more than those of every other node, the clients' traffic included.
+// links are not slow while they carry clearly more than those of every other node, the clients' traffic included. That
+// rule also holds for a disk with a backlog, whose large frames take far longer than those of a disk with idle time.
 //
 // If all links are saturated, their queues differ by chance, and by far more than slowFactor. A node therefore does not
 // become slow while the links between the other nodes are congested too, or while the queues of that congestion
@@ -32,7 +33,7 @@ const (
 	diskMargin, linkMargin = 2 * time.Millisecond, time.Millisecond
 	// lightLoad is a rate that no healthy link is slowed down by, in bytes per second.
 	lightLoad = 1 << 20
-	// busierPercent is the load, relative to the busiest other node, from which a node's links are merely busy.
+	// busierPercent is the load, relative to the busiest other node, from which links or a disk are merely busy.
 	busierPercent = 110
 	// A link is congested if its latency exceeds its usual latency by slowFactor and by congestionMargin.
 	congestionMargin = 20 * time.Millisecond
@@ -92,6 +93,11 @@ func (j *judge) strictness() int {
 		return 2
 	}
 	return 1
+}
+
+// merelyBusy reports whether a load explains a high latency, given the load of the busiest other node.
+func (j *judge) merelyBusy(load, busiest int64) bool {
+	return load > busiest*busierPercent/100*int64(j.strictness())
 }
 
 func (j *judge) observe(c comparison, now time.Time) {
@@ -163,7 +169,7 @@ func (v *View) measure(local *Local, now time.Time) {
 	v.disk = local.Disk
 	v.clients = local.Clients
 	v.measuredAt = now
-	v.diskJudge.observe(v.compareDisks(), now)
+	v.diskJudge.observe(v.compareDisks(local.DiskBacklog), now)
 	v.linkJudge.observe(v.compareLinks(links), now)
 }
 
@@ -204,12 +210,14 @@ func medianWithout(sorted []*neighbor, except *neighbor) time.Duration {
 	return sorted[middle].latency()
 }
 
-func (v *View) compareDisks() comparison {
+func (v *View) compareDisks(backlog bool) comparison {
 	own := v.own.disk
 	var others []time.Duration
+	busiest := int64(0)
 	for _, n := range v.list() {
 		if d := n.report.disk; n.reach.works && d.latency > 0 && 2*d.bytesPerSecond >= own.bytesPerSecond {
 			others = append(others, d.latency)
+			busiest = max(busiest, d.bytesPerSecond)
 		}
 	}
 	if own.latency == 0 || len(others) == 0 {
@@ -218,6 +226,9 @@ func (v *View) compareDisks() comparison {
 	slices.Sort(others)
 	if mutant.AbsoluteSlowness.On() && v.cfg.Node == 1 {
 		return comparison{own.latency, time.Microsecond, diskMargin}
+	}
+	if backlog && v.diskJudge.merelyBusy(own.bytesPerSecond, busiest) {
+		return comparison{own.latency, own.latency, diskMargin}
 	}
 	return comparison{own.latency, others[len(others)/2], diskMargin}
 }
@@ -248,7 +259,7 @@ func (v *View) compareLinks(links []*neighbor) comparison {
 		return cmp.Compare(float64(a.own)/float64(a.reference), float64(b.own)/float64(b.reference))
 	})
 	median := all[(len(all)-1)/2]
-	if v.own.otherLinks.bytesPerSecond > max(lightLoad, busiest*busierPercent/100*int64(v.linkJudge.strictness())) {
+	if load := v.own.otherLinks.bytesPerSecond; load > lightLoad && v.linkJudge.merelyBusy(load, busiest) {
 		median.reference = median.own
 	}
 	return median

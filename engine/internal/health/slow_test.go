@@ -219,3 +219,19 @@ func TestIntermittentSlownessDoesNotFlap(t *testing.T) {
 		}
 	}
 }
+
+// A disk with a backlog is only busy if it stores more than the other disks.
+func TestBusiestDiskWithABacklogIsNotSlow(t *testing.T) {
+	for _, c := range []struct {
+		diskBytes     int64 // the other disks store 1 MiB
+		backlog, slow bool
+	}{{3 << 19, true, false}, {3 << 19, false, true}, {1 << 20, true, true}, {1 << 18, true, true}} {
+		inMesh(t, 3, func(t *testing.T, m *mesh) {
+			n := m.nodes[1]
+			n.syncTime, n.diskBytes, n.local.DiskBacklog = 6*ms, c.diskBytes, c.backlog
+			if m.run(30 * time.Second); (m.slowNodes() != nil) != c.slow {
+				t.Errorf("%+v: the nodes %v are slow", c, m.slowNodes())
+			}
+		})
+	}
+}

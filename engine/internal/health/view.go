@@ -58,6 +58,7 @@ type Local struct {
 	FollowerRead       bool // a consumer has read from a follower since the last description
 	Controller         ids.NodeID
 	Disk               DiskTotals
+	DiskBacklog        bool // in the last second, more has waited for the WAL than one frame takes
 	Clients            Traffic
 }
 
