@@ -201,7 +201,7 @@ func (s *Scheduler) Prepay(c Class, bytes int64) {
 	s.Wait(c, bytes, 0)
 	s.update(func() {
 		s.prepaid = min(s.prepaid+bytes, prepaidMax)
-		if s.commits.deadline > 0 { // One large entry makes a long frame on a disk that keeps up, too.
+		if s.commits.inWrite { // One large entry makes a long frame on a disk that keeps up, too.
 			s.commits.gathered += float64(min(bytes, s.pieceBytes(c, write)))
 		}
 	})

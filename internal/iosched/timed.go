@@ -48,7 +48,8 @@ type commits struct {
 	next       time.Duration // when Spacing lets the next commit begin; an earlier time is credit
 	unspaced   float64       // the cost of the commits since the last call of Spacing
 	writing    time.Duration // how long the writes of those commits took
-	gathered   float64       // the bytes that were prepaid during commits, since the last write began
+	inWrite    bool          // the write of a commit is in progress
+	gathered   float64       // the bytes that were prepaid during the last write
 }
 
 func (c *commits) overdue(now time.Duration) bool { return c.deadline > 0 && now > c.deadline }
@@ -116,9 +117,10 @@ func (s *Scheduler) startOp(c Class, cost float64, kind int) Op {
 	gathered := 0.0
 	if op.commit && !op.sync {
 		gathered, s.commits.gathered = s.commits.gathered, 0
+		s.commits.inWrite = true
 	}
 	// Long transfers must not hide an unknown limit. The rate may be a false alarm. Or the rate is too high, and each
-	// frame gathers more prepaid bytes than the frame before it.
+	// write gathers more prepaid bytes than the write before it. A slow sync gathers bytes too, but they do not grow.
 	if l := &s.limit; !l.known() {
 		op.transfer = s.diskTime(max(cost-gathered, 0), l.withReads()/l.rate)
 	}
@@ -167,6 +169,7 @@ func (op Op) End() {
 		} else {
 			s.commits.whole = min(s.commits.whole, now+syncGap)
 			s.commits.writing += took
+			s.commits.inWrite = false
 		}
 		s.drain(now, took-op.transfer-op.latency.usual, op.sync)
 	} else {

@@ -1,6 +1,7 @@
 package iosched
 
 import (
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -117,4 +118,33 @@ func TestOnlyAnOverloadHasABacklog(t *testing.T) {
 			}
 		})
 	}
+}
+
+// With slow syncs, the frames of a catch-up are long although the disk has room.
+func TestSlowSyncsShowNoLimit(t *testing.T) {
+	runBed(t, Limits{}, &disk{rate: 2 * rateInitial}, func(t *testing.T, b *bed) {
+		var paid atomic.Int64
+		commit := func(times int) {
+			for range times {
+				bytes := paid.Swap(0) + pageBytes
+				op := b.Begin(Commit, bytes, 1)
+				b.disk.transfer(bytes)
+				op.End()
+				op = b.BeginSync(Commit, 0, 0)
+				time.Sleep(20 * ms)
+				op.End()
+			}
+		}
+		commit(100) // the scheduler learns the usual time of a sync
+		b.running.Go(func() {
+			for ; !b.stop.Load(); time.Sleep(2*ms + 1) {
+				b.Prepay(CatchUp, 56<<10)
+				paid.Add(56 << 10)
+			}
+		})
+		commit(300)
+		if s := b.Stats(); s.Known || s.BytesPerSecond < rateInitial {
+			t.Errorf("a disk of %.3g bytes/s has the limit %.3g", b.disk.rate, s.BytesPerSecond)
+		}
+	})
 }
