@@ -2,6 +2,7 @@ package iosched
 
 import (
 	"math"
+	"sync"
 	"testing"
 	"time"
 )
@@ -21,6 +22,30 @@ func TestIdleWorkYieldsToAConsumerWithGaps(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A follower pays for the next piece of its backlog when the commit of the last piece has begun. It then waits only for
+// the end of that commit, and never for tokens.
+func TestIdleWorkYieldsToAClassThatWaitsForCommits(t *testing.T) {
+	runBed(t, Limits{BytesPerSecond: rate}, &disk{rate: rate, latency: ms}, func(t *testing.T, b *bed) {
+		b.work(Sort)
+		b.running.Go(func() {
+			for !b.stop.Load() {
+				piece := min(b.Piece(CatchUp), pieceBytesMax)
+				op := b.Begin(Commit, 2*piece, 1)
+				var payment sync.WaitGroup
+				payment.Go(func() { b.Prepay(CatchUp, piece) })
+				b.disk.transfer(2 * piece)
+				op.End()
+				b.BeginSync(Commit, 0, 0).End()
+				payment.Wait()
+			}
+		})
+		b.measure(time.Second)
+		if _, r := b.measure(5 * time.Second); r[Sort] > rate/100 || r[CatchUp] < rate/3 {
+			t.Errorf("catch-up %.3g, sort %.3g", r[CatchUp], r[Sort])
+		}
+	})
 }
 
 // Without commits, there is no latency to protect, so a limit that is too low does not slow a consumer.

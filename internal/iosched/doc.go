@@ -28,7 +28,7 @@
 // a queue in front of it.
 //
 // If commits take most of a known limit, idle work stops. The WAL then spaces its commits, as it does while a fair
-// class waits for tokens (see Scheduler.Spacing), because each commit also writes a partial page or sector. A commit
+// class has to wait (see Scheduler.Spacing), because each commit also writes a partial page or sector. A commit
 // waits for up to 16 ms, or up to 250 ms while the class Reclaim is behind. The WAL also limits its frames (see
 // Scheduler.FrameBytes). With these limits, up to seven overloaded partitions fill the WAL's queue with only 200 ms of
 // work. More partitions, or a leader with a faster disk, can fill the queue with half a segment.

@@ -57,7 +57,7 @@ type Scheduler struct {
 	commits     commits
 	admissions  int64         // counts the operations of the classes that can wait
 	lastFair    time.Duration // when a fair class was last admitted
-	fairWaited  time.Duration // when a fair class last found no tokens
+	fairWaited  time.Duration // when a fair class last had to wait
 	prepaid     int64         // see Prepay
 	loading     int64         // the cost of the loads that may be in the disk's queue; see WaitLoad
 	saturated   time.Duration // see Stats.Saturated
@@ -368,20 +368,24 @@ func (s *Scheduler) dispatch(now time.Duration) {
 	}
 }
 
-// noteWaiters tells the window which work has found no tokens.
+// noteWaiters records which classes wait although they do not yield.
 func (s *Scheduler) noteWaiters(now time.Duration) {
 	for c := range Classes {
-		if len(s.queues[c].waiters) > 0 && !s.yields(c, now) && now >= s.commits.whole {
+		if len(s.queues[c].waiters) > 0 && !s.yields(c, now) {
 			s.noteWait(c, now)
 		}
 	}
 }
 
+// noteWait records that a class has to wait. A wait for the end of a commit says nothing about the rate. It still
+// counts for a fair class, which would otherwise get only one piece after each commit, and leave the rest to idle work.
 func (s *Scheduler) noteWait(c Class, now time.Duration) {
-	s.window.waited = true
-	s.window.wantsProbe = s.window.wantsProbe || c.probes()
 	if !c.Idle() {
 		s.fairWaited = now
+	}
+	if now >= s.commits.whole {
+		s.window.waited = true
+		s.window.wantsProbe = s.window.wantsProbe || c.probes()
 	}
 }
 

@@ -105,9 +105,7 @@ func (s *Scheduler) TryBegin(c Class, bytes, ops int64) (op Op, retry time.Durat
 	if s.yields(c, now) {
 		return Op{}, windowLength
 	}
-	if now >= s.commits.whole {
-		s.noteWait(c, now)
-	}
+	s.noteWait(c, now)
 	return Op{}, max(min(time.Duration(s.bucket), s.guaranteed(c))-now, time.Millisecond)
 }
 
@@ -201,7 +199,7 @@ func (s *Scheduler) usualCommit() time.Duration {
 // Spacing returns how long the next commit should wait, unless it has enough bytes sooner. The arguments are the cost
 // that a commit has regardless of its records. The time is 0 with two exceptions:
 //
-//   - If commits crowd the disk or a fair class lacks tokens, fewer and larger commits leave more room. Only the
+//   - If commits crowd the disk or a fair class has to wait, fewer and larger commits leave more room. Only the
 //     average interval counts, because a client with few requests in flight could not end a backlog if a pause followed
 //     each commit.
 //   - If reclaiming is behind on a crowded disk, commits leave its share free. Otherwise each of its operations, which
