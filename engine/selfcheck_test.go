@@ -90,6 +90,23 @@ func TestHealthOfFrozenDisk(t *testing.T) {
 	})
 }
 
+// The detector of slow disks must learn of a backlog, whose long frames are no sign of a slow disk.
+func TestNodeReportsDiskBacklog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newHealthCluster(t)
+		c.changeThird(func(cfg *Config) { cfg.Disk.BytesPerSecond = 20e6 })
+		n := c.nodes[2]
+		n.disk.FrameBytes(1 << 30) // as the WAL does with this backlog
+		if !n.describeSelf().DiskBacklog {
+			t.Error("the node reports no backlog")
+		}
+		pass(2 * time.Second)
+		if n.describeSelf().DiskBacklog {
+			t.Error("the node still reports a backlog that has ended")
+		}
+	})
+}
+
 // A node whose worker hangs keeps sending heartbeats, so the followers of its idle partitions notice nothing.
 func TestLeaderWithHungWorkerStepsDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
