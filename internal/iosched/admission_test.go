@@ -30,8 +30,8 @@ func TestIdleWorkYieldsToAClassThatWaitsForCommits(t *testing.T) {
 	runBed(t, Limits{BytesPerSecond: rate}, &disk{rate: rate, latency: ms}, func(t *testing.T, b *bed) {
 		b.work(Sort)
 		b.running.Go(func() {
+			const piece = 2 * pieceBytesMin
 			for !b.stop.Load() {
-				piece := min(b.Piece(CatchUp), pieceBytesMax)
 				op := b.Begin(Commit, 2*piece, 1)
 				var payment sync.WaitGroup
 				payment.Go(func() { b.Prepay(CatchUp, piece) })
@@ -44,6 +44,9 @@ func TestIdleWorkYieldsToAClassThatWaitsForCommits(t *testing.T) {
 		b.measure(time.Second)
 		if _, r := b.measure(5 * time.Second); r[Sort] > rate/100 || r[CatchUp] < rate/3 {
 			t.Errorf("catch-up %.3g, sort %.3g", r[CatchUp], r[Sort])
+		}
+		if _, enough := b.Spacing(pageBytes, 1); enough == 0 {
+			t.Error("the commits are not spaced")
 		}
 	})
 }

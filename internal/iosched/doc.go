@@ -9,7 +9,7 @@
 //   - Commits and metadata are admitted at once.
 //   - The fair classes wait for tokens, and share them equally. They do not wait if nothing was committed for half a
 //     second, because no latency needs protection then.
-//   - The idle classes get the tokens that no fair class has just waited for.
+//   - The idle classes get tokens only if no fair class has just had to wait, whether for tokens or for a commit.
 //   - Checkpoints are a fair class, but on a disk with a known limit they use only their guaranteed share until they
 //     are well behind. Their syncs delay commits more than their bytes suggest.
 //
