@@ -204,9 +204,10 @@ func (c *crew) totals() (sum totals) {
 		t := &m.totals
 		sum.Sent, sum.Full = sum.Sent+t.Sent, sum.Full+t.Full
 		sum.Found.Add(t.Found)
-		sum.Errors, sum.Retried = addCounts(sum.Errors, "", t.Errors), addCounts(sum.Retried, "", t.Retried)
-		sum.FirstError, sum.FirstRetried = cmp.Or(sum.FirstError, t.FirstError),
-			cmp.Or(sum.FirstRetried, t.FirstRetried)
+		sum.Errors = addCounts(sum.Errors, "", t.Errors)
+		sum.Retried = addCounts(sum.Retried, "", t.Retried)
+		sum.FirstError = cmp.Or(sum.FirstError, t.FirstError)
+		sum.FirstRetried = cmp.Or(sum.FirstRetried, t.FirstRetried)
 	}
 	return sum
 }

@@ -106,7 +106,8 @@ func (c *Config) validateClient() error {
 // retryOpts makes a client retry as quickly as a Java client does. franz-go retries a batch only after a metadata
 // refresh, which by default happens at most every 5 s. A short fault would then look like a long stall of the broker.
 func (s *ClientSettings) retryOpts() []kgo.Opt {
-	least, most := cmp.Or(s.RetryBackoff, javaBackoffMin), cmp.Or(s.RetryBackoffMax, javaBackoffMax)
+	least := cmp.Or(s.RetryBackoff, javaBackoffMin)
+	most := cmp.Or(s.RetryBackoffMax, javaBackoffMax)
 	return []kgo.Opt{kgo.MetadataMinAge(min(least, most)), kgo.RetryBackoffFn(func(tries int) time.Duration {
 		// franz-go can pause twice for one failure, so the pause doubles only after every second try.
 		jitter := 0.8 + 0.4*rand.Float64()

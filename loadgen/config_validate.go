@@ -73,7 +73,8 @@ func (c *Config) validateParts() error {
 		return err
 	}
 	_, compresses := codecs[c.Compression]
-	arrivals, total := c.Profile.Arrivals, c.producersEach()*c.slots()*(c.sizes.buffer+slotBytes)
+	arrivals := c.Profile.Arrivals
+	total := c.producersEach() * c.slots() * (c.sizes.buffer + slotBytes)
 	switch {
 	case !compresses:
 		return usage("compression %q: want none, gzip, snappy, lz4 or zstd", c.Compression)

@@ -184,7 +184,8 @@ func (s *session) progress(iv *interval) Progress {
 		p.P99 = q.P99
 	}
 	if s.cfg.ConsumeOnly {
-		p.Acked, p.Rate = s.tally.sum.Consumed, float64(iv.Consumed)/float64(iv.EndNs-iv.StartNs)*1e9
+		p.Acked = s.tally.sum.Consumed
+		p.Rate = float64(iv.Consumed) / float64(iv.EndNs-iv.StartNs) * 1e9
 	}
 	pastWindow := end > 0 && iv.EndNs > end
 	if !s.isSending() || pastWindow {

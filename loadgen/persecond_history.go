@@ -166,7 +166,8 @@ func (h *history) restore() error {
 		return nil
 	}
 	h.intervals = make([]interval, h.written, h.written+len(h.overflow))
-	r, at := bufio.NewReader(io.NewSectionReader(h.file, 0, math.MaxInt64)), int64(0)
+	r := bufio.NewReader(io.NewSectionReader(h.file, 0, math.MaxInt64))
+	at := int64(0)
 	for i := range h.intervals {
 		var header spoolHeader
 		err := binary.Read(r, binary.LittleEndian, &header)

@@ -115,7 +115,8 @@ func (s *session) setLatencies(r *Result) {
 	if s.cfg.Rate == 0 { // without a schedule, the service time equals the response time
 		r.hists[seriesService] = r.hists[seriesResponse]
 	}
-	r.Response, r.Service = QuantilesOf(r.hists[seriesResponse]), QuantilesOf(r.hists[seriesService])
+	r.Response = QuantilesOf(r.hists[seriesResponse])
+	r.Service = QuantilesOf(r.hists[seriesService])
 	r.Delay = QuantilesOf(r.hists[seriesDelay])
 	r.Detail.InBatch, r.Detail.AtCluster = QuantilesOf(r.hists[seriesBatch]), QuantilesOf(r.hists[seriesCluster])
 	// Missing records would make the latency look too low.

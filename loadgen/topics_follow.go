@@ -47,7 +47,8 @@ func (w *topicWatch) see(states []client.State) bool {
 			missing = true
 		case len(now.Leaders) == 0:
 		case now.ID != then.ID || now.ID == [16]byte{} && !w.missing.IsZero(): // Kafka has topic ids since 2.8
-			c.what, c.gone = cmp.Or(c.what, fmt.Sprintf("topic %s was deleted and created again", then.Name)), true
+			c.what = cmp.Or(c.what, fmt.Sprintf("topic %s was deleted and created again", then.Name))
+			c.gone = true
 		case len(now.Leaders) > len(then.Leaders):
 			c.what = cmp.Or(c.what, fmt.Sprintf("topic %s grew from %d to %d partitions", then.Name,
 				len(then.Leaders), len(now.Leaders)))

@@ -193,7 +193,8 @@ func (w *workloadReader) checkValues() error {
 // by accident. It also rejects zero values that would silently be replaced by their defaults.
 func (w *workloadReader) checkPace(cfg *Config) error {
 	const ways = "set rate or closed-loop, or set saturate: true to send as fast as the cluster allows"
-	paced, saturates := cfg.Rate != 0 || cfg.ClosedLoop != 0, !w.table.Find("saturate").Value.IsZero()
+	paced := cfg.Rate != 0 || cfg.ClosedLoop != 0
+	saturates := !w.table.Find("saturate").Value.IsZero()
 	switch {
 	case w.overridden("rate") || cfg.ConsumeOnly:
 	case saturates && paced:

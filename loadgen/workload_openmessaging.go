@@ -162,7 +162,8 @@ func (w *workloadReader) translatePace(o *openMessagingFile, cfg *Config) error 
 		return w.doc.Errorf("producerRate", "producerRate: 0 requests a search for the maximum rate: use dyno "+
 			"maxrate --workload, or give --rate or --saturate")
 	}
-	duration, warmup := time.Duration(o.Duration)*time.Minute, time.Duration(o.Warmup)*time.Minute
+	duration := time.Duration(o.Duration) * time.Minute
+	warmup := time.Duration(o.Warmup) * time.Minute
 	w.translated("duration", "testDurationMinutes", duration.String())
 	if w.overridden("duration") {
 		duration = cfg.Duration

@@ -211,7 +211,8 @@ func (c *contents) apply(s *slot, turn int, crc uint32) uint32 {
 	s.headers = s.headers[:0]
 	if len(c.Headers) > 0 {
 		i := turn % len(c.Headers)
-		s.headers, crc = append(s.headers, c.Headers[i]...), proof.Checksum(crc, c.flattened[i])
+		s.headers = append(s.headers, c.Headers[i]...)
+		crc = proof.Checksum(crc, c.flattened[i])
 	}
 	s.covered = uint8(len(s.headers))
 	if len(c.Values) > 0 {

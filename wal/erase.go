@@ -114,7 +114,8 @@ func (p *pool) eraseOne() (worked bool) {
 	case len(p.spares) > p.sparesWanted() && p.newFileIsCheaper(sp.stale):
 		p.remove(sp)
 		p.mu.Unlock()
-		worked, err = true, vfs.RemoveLarge(p.l.disk(iosched.Metadata), path.Join(p.l.opts.Dir, sp.name))
+		worked = true
+		err = vfs.RemoveLarge(p.l.disk(iosched.Metadata), path.Join(p.l.opts.Dir, sp.name))
 		p.mu.Lock()
 	default:
 		worked, err = p.erasePiece(&sp.stale, size, func(from, to int64) error {

@@ -93,7 +93,8 @@ type sortBlock struct {
 func encodeSortTable(key segKey, groups []Owned) []byte {
 	blocks, rows := 0, 0
 	for _, g := range groups {
-		blocks, rows = blocks+(len(g.Extents)+blockRowsMax-1)/blockRowsMax, rows+len(g.Extents)
+		blocks += (len(g.Extents) + blockRowsMax - 1) / blockRowsMax
+		rows += len(g.Extents)
 	}
 	rowsAt := packHeaderBytes + blocks*sortBlockBytes
 	b := make([]byte, pageCeil(int64(rowsAt+rows*packRowBytes+sortTrailerBytes)))

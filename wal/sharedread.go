@@ -164,7 +164,8 @@ func (r *sharedReader) readDirect(extents []Extent) ([]Piece, error) {
 	for rest := extents; len(rest) > 0; {
 		n := countNearbyExtents(rest)
 		from, to := pageFloor(rest[0].Pos), pageCeil(rest[n-1].end())
-		reads, rest = append(reads, vfs.DirectRead{P: vfs.Aligned(int(to - from)), Off: from}), rest[n:]
+		reads = append(reads, vfs.DirectRead{P: vfs.Aligned(int(to - from)), Off: from})
+		rest = rest[n:]
 	}
 	if err := vfs.ReadBatch(r.file, reads); err != nil {
 		return nil, fmt.Errorf("wal: cannot read %s: %w", r.name, err)

@@ -168,7 +168,8 @@ func (a *attributor) change(both sides, diff costs) Change {
 func (a *attributor) selectFunctions() []*function {
 	cost := func(f *function) float64 { return f.cum[0].mean() + f.cum[1].mean() }
 	list := sortDescending(slices.Clone(a.functions), cost)
-	floor, most := testShare*(a.out.Total.Base+a.out.Total.Head), int(FalseDiscoveries/stats.LeastP(a.blocks)/2)
+	floor := testShare * (a.out.Total.Base + a.out.Total.Head)
+	most := int(FalseDiscoveries / stats.LeastP(a.blocks) / 2)
 	n := 0
 	for n < min(len(list), most) && cost(list[n]) >= floor {
 		n++

@@ -125,7 +125,8 @@ func (r *Repo) missingRevisionError(ctx context.Context, rev string) error {
 	said, hint := "this repository does not contain "+rev, "see `git log`"
 	shallow := ask("rev-parse", "--is-shallow-repository") == "true"
 	if shallow {
-		said, hint = "this clone is shallow and does not contain "+rev, "in CI check out with fetch-depth: 0"
+		said = "this clone is shallow and does not contain " + rev
+		hint = "in CI check out with fetch-depth: 0"
 	}
 	remotes := strings.Fields(ask("remote"))
 	if len(remotes) == 0 {

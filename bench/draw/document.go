@@ -52,7 +52,8 @@ func (p *Strip) Document() []byte {
 // document returns a stand-alone SVG file. The callback draws the chart into a plot area of the given height.
 func document(heading, words string, area float64, chart func(*sheet)) []byte {
 	const textWidth = documentWidth - 2*documentMargin
-	title, text := textfile.Wrap(heading, textWidth/(1.35*letterWidth)), textfile.Wrap(words, textWidth/letterWidth)
+	title := textfile.Wrap(heading, textWidth/(1.35*letterWidth))
+	text := textfile.Wrap(words, textWidth/letterWidth)
 	top := float64(documentMargin + documentLine*len(title))
 	s := sheet{frame: frame{left: 62, right: documentWidth - 24, top: top, bottom: top + area},
 		width: documentWidth, margin: documentMargin}

@@ -209,7 +209,8 @@ func (s *sequentialJudge) conclude(d *Decision, blocks int) bool {
 	open := []string{d.undecided()}
 	if s.Sequential.Tails {
 		d.Tails = s.tails.finding(s.Alpha, s.whole, last)
-		worse, open = append(worse, d.Tails.Text(Fail)), append(open, d.Tails.Text(Inconclusive))
+		worse = append(worse, d.Tails.Text(Fail))
+		open = append(open, d.Tails.Text(Inconclusive))
 	}
 	base, head := countInvalid(s.main.rejected, blocks)
 	switch lag := s.hiddenByLag(blocks); {
@@ -219,8 +220,9 @@ func (s *sequentialJudge) conclude(d *Decision, blocks int) bool {
 	case lag != "" && d.Tails.Text(Inconclusive) == "" && head <= base+invalidSurplusMax:
 		d.Verdict, d.Reason = Unmeasurable, lag
 	case joined(open) != "":
-		d.Verdict, d.Reason = Inconclusive,
-			fmt.Sprintf("after %d blocks, a regression is neither shown nor ruled out for %s", blocks, joined(open))
+		d.Verdict = Inconclusive
+		d.Reason = fmt.Sprintf("after %d blocks, a regression is neither shown nor ruled out for %s", blocks,
+			joined(open))
 	case head > base+invalidSurplusMax:
 		d.Verdict, d.Reason = Inconclusive, tooManyInvalid(blocks, base, head)
 	default:
@@ -239,7 +241,8 @@ func joined(parts []string) string {
 // not bounded while more blocks may follow, because these blocks may prove the regression.
 func (s *sequentialJudge) analyse(f *Finding, metric, blocks int, last bool) {
 	m, y := s.Metrics[metric], s.compared[metric][:blocks]
-	f.P, f.Change = min(1, s.worse[metric].P()/s.metricShare()), math.Expm1(stats.TrimmedMean(y))
+	f.P = min(1, s.worse[metric].P()/s.metricShare())
+	f.Change = math.Expm1(stats.TrimmedMean(y))
 	f.Candidate = f.P <= s.Alpha && f.Change >= m.Effect
 	withinBound := s.within[metric].P() <= 1-s.PassConfidence
 	cannotFailLater := last || f.Change < m.Effect

@@ -173,8 +173,8 @@ func (j *judge) decide(d *Decision) {
 			}
 			return
 		}
-		d.Verdict, d.Reason = Inconclusive,
-			fmt.Sprintf("after %d blocks, a regression is neither shown nor ruled out for %s", n, open)
+		d.Verdict = Inconclusive
+		d.Reason = fmt.Sprintf("after %d blocks, a regression is neither shown nor ruled out for %s", n, open)
 		if noisy := d.metricNames(func(f *Finding) bool { return f.Withheld }); noisy != "" {
 			d.Reason += "; in the control, base differs too much from itself in " + noisy
 		}
@@ -282,11 +282,12 @@ func (j *judge) confirmCandidates(d *Decision, names string) {
 		}
 	}
 	if len(worse) == 0 {
-		d.Verdict, d.Reason = Inconclusive,
-			fmt.Sprintf("%s looked worse after %d blocks, but %d more do not confirm it", names, d.Look, blocks)
+		d.Verdict = Inconclusive
+		d.Reason = fmt.Sprintf("%s looked worse after %d blocks, but %d more do not confirm it", names, d.Look, blocks)
 		return
 	}
-	d.Verdict, d.Reason = Fail, fmt.Sprintf("worse: %s, confirmed by %d more blocks", strings.Join(worse, ", "), blocks)
+	d.Verdict = Fail
+	d.Reason = fmt.Sprintf("worse: %s, confirmed by %d more blocks", strings.Join(worse, ", "), blocks)
 }
 
 // describe adds the statistics that are reported but do not affect the verdict.

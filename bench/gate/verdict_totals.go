@@ -215,7 +215,8 @@ func (s *sequentialJudge) analyseTotal(f *Finding, metric, blocks int, at moment
 func (j *judge) describeTotal(f *Finding, metric, blocks int) {
 	e := j.guard(metric, j.total(j.Metrics[metric], blocks))
 	margin := e.margin((1-j.IntervalConfidence())/2, atEnd)
-	f.Low, f.High = min(f.Low, math.Expm1(e.mean-margin)), max(f.High, f.Total, math.Expm1(e.mean+margin))
+	f.Low = min(f.Low, math.Expm1(e.mean-margin))
+	f.High = max(f.High, f.Total, math.Expm1(e.mean+margin))
 	f.Upper = max(f.Upper, f.Total, math.Expm1(e.mean+e.margin(1-j.PassConfidence, atEnd)))
 	f.Improved = f.Improved && f.Total < 0
 }

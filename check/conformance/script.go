@@ -245,7 +245,8 @@ func (st *step) recordedLines() (lines []string) {
 			} else if versions[0] >= 0 {
 				label = fmt.Sprintf("v%d ", versions[0])
 			}
-			bySize[nodes], versions = append(bySize[nodes], [2]string{label, answers[versions[0]]}), versions[n:]
+			bySize[nodes] = append(bySize[nodes], [2]string{label, answers[versions[0]]})
+			versions = versions[n:]
 		}
 	}
 	for _, nodes := range clusterSizes {

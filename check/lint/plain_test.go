@@ -6,6 +6,7 @@ import (
 	"go/token"
 	"go/types"
 	"slices"
+	"strings"
 	"testing"
 )
 
@@ -14,6 +15,8 @@ import (
 const (
 	assignedValuesMax = 2
 	conditionTermsMax = 3
+	// pairBytesMax limits the text of two values in one assignment. A reader cannot match longer ones to their names.
+	pairBytesMax = 70
 )
 
 func TestStatementsArePlain(t *testing.T) {
@@ -28,6 +31,7 @@ func TestStatementsArePlain(t *testing.T) {
 }
 
 func TestPackedStatementsAreFound(t *testing.T) {
+	long := strings.Repeat("x", pairBytesMax)
 	for code, want := range map[string]int{
 		"if err = f(); err != nil {}":              0,
 		"if v, ok := m[k]; ok {}":                  0,
@@ -40,6 +44,8 @@ func TestPackedStatementsAreFound(t *testing.T) {
 		"a, b = b, a":                              0,
 		"a, b, c := f()":                           0,
 		"a, b, c := 1, 2, 3":                       1,
+		"a, b := f(" + long + ")":                  0,
+		"a, b := 1, " + long:                       1,
 		"if a && (b || c) {}":                      0,
 		"if a && !(b || c) && d {}":                1,
 		"return a || b || c || d || e":             1,
@@ -73,7 +79,8 @@ func findPacked(file *ast.File, report func(pos token.Pos, advice string)) {
 				report(n.Pos(), moveOut)
 			}
 		case *ast.AssignStmt:
-			if len(n.Rhs) > assignedValuesMax {
+			longPair := len(n.Rhs) == 2 && n.End()-n.Rhs[0].Pos() > pairBytesMax
+			if len(n.Rhs) > assignedValuesMax || longPair {
 				report(n.Pos(), "assign each value in its own statement")
 			}
 		case *ast.BinaryExpr:

@@ -172,7 +172,8 @@ var plainWord = regexp.MustCompile(`^[\w+,.:-]+$`)
 func repeatCommand(cmd *cobra.Command) string {
 	line, omitted := cmd.CommandPath(), []string{"results", "data", "record", "seed"}
 	if cmd.Flags().Changed("pack") { // the manifest has added these flags
-		line, omitted = line+" --kubernetes", append(omitted, "pack", "agents-key", "agents-listen", "plain-progress")
+		line += " --kubernetes"
+		omitted = append(omitted, "pack", "agents-key", "agents-listen", "plain-progress")
 	}
 	cmd.Flags().Visit(func(f *pflag.Flag) {
 		value := filepath.Base(strings.Trim(f.Value.String(), "[]"))

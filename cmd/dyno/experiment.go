@@ -87,7 +87,8 @@ func newExperimentCommand() *cobra.Command {
 			if err := labOptions(cmd, &opt); err != nil {
 				return err
 			}
-			cfg.Peers, cfg.Dyno[0] = cmp.Or(cfg.Peers, peersProgram(&opt)), cmp.Or(cfg.Dyno[0], opt.Child[0])
+			cfg.Peers = cmp.Or(cfg.Peers, peersProgram(&opt))
+			cfg.Dyno[0] = cmp.Or(cfg.Dyno[0], opt.Child[0])
 			if cfg.Quick && opt.Record {
 				return usageError("a --quick run draws no conclusion and cannot be recorded: omit --quick or --record")
 			}

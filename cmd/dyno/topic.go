@@ -27,7 +27,8 @@ type kafkaTool struct {
 // parent adds the subcommands and their shared flags to cmd.
 func (k *kafkaTool) parent(cmd *cobra.Command, subcommands ...*cobra.Command) *cobra.Command {
 	cmd.Long = cmd.Short + ".\nExit codes: 0 success, 64 usage error, 69 could not connect, or any request failed."
-	cmd.Args, cmd.RunE = cobra.NoArgs, func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
+	cmd.Args = cobra.NoArgs
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
 	f := cmd.PersistentFlags()
 	f.StringSliceVar(&k.brokers, "brokers", nil, "bootstrap brokers, host:port,… (default "+localBroker+")")
 	addAliases(f.Lookup("brokers"), loadgen.Settings(new(loadgen.Config)).Find("brokers").Aliases...)

@@ -194,7 +194,8 @@ func spanGaps(list []storedBatch, at int64) (out []storedBatch, err error) {
 	for _, s := range list {
 		for s.end-at > math.MaxInt32 && at < s.base {
 			b, next := partition.Gap(ids.Offset(at), ids.Offset(s.base))
-			out, at = append(out, storedBatch{raw: b, base: at, end: int64(next)}), int64(next)
+			out = append(out, storedBatch{raw: b, base: at, end: int64(next)})
+			at = int64(next)
 		}
 		if at < s.base || s.HasDeleteHorizon() {
 			if s.raw, err = partition.Widen(s.raw, ids.Offset(at), ids.Offset(s.end)); err != nil {

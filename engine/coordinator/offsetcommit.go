@@ -178,14 +178,16 @@ func namesPartition(resp *kmsg.OffsetCommitResponse) bool {
 // code for each invalid partition.
 func (s *Shard) validOffsets(req *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitResponse,
 	nowMS int64) map[topicPartition]*offset {
-	list, metadataMax := map[topicPartition]*offset{}, min(s.cfg.Settings().MetadataBytesMax, stringBytesMax)
+	list := map[topicPartition]*offset{}
+	metadataMax := min(s.cfg.Settings().MetadataBytesMax, stringBytesMax)
 	var expireMS int64
 	if keep := req.RetentionTimeMillis; req.Version <= 4 && keep != -1 {
 		expireMS = max(1, nowMS+min(keep, math.MaxInt64-nowMS))
 	}
 	for _, t := range req.Topics {
 		info, known := s.cfg.Topics(t.Topic)
-		rt, topic := kmsg.NewOffsetCommitResponseTopic(), unique.Make(namedTopic{t.Topic, info.ID})
+		rt := kmsg.NewOffsetCommitResponseTopic()
+		topic := unique.Make(namedTopic{t.Topic, info.ID})
 		rt.Topic = t.Topic
 		for _, p := range t.Partitions {
 			rp := kmsg.NewOffsetCommitResponseTopicPartition()

@@ -25,7 +25,8 @@ func (s *Shard) expire() (failed error) {
 	current := s.knowsTopics(s.ctx, func() bool {
 		return slices.ContainsFunc(all, func(g *group) bool { return s.missesTopic(g, nil, true) })
 	})
-	keepMS, done := s.cfg.Settings().Retention.Milliseconds(), make(chan int16, expiryStep)
+	keepMS := s.cfg.Settings().Retention.Milliseconds()
+	done := make(chan int16, expiryStep)
 	for step := range slices.Chunk(all, expiryStep) {
 		s.mu.Lock()
 		for _, g := range step {

@@ -75,7 +75,8 @@ func (s *Shard) topicOffsets(g *group, t *kmsg.OffsetFetchRequestGroupTopic,
 	rt := kmsg.NewOffsetFetchResponseGroupTopic()
 	rt.Topic = t.Topic
 	for _, p := range t.Partitions {
-		rp, at := kmsg.NewOffsetFetchResponseGroupTopicPartition(), topicPartition{t.Topic, p}
+		rp := kmsg.NewOffsetFetchResponseGroupTopicPartition()
+		at := topicPartition{t.Topic, p}
 		rp.Partition = p
 		rp.Offset = -1
 		rp.LeaderEpoch = -1

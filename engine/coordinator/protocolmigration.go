@@ -232,7 +232,8 @@ func (s *Shard) joinConsumers(g *group, req *kmsg.JoinGroupRequest, incoming *me
 	if subscription.ReadFrom(req.Protocols[0].Metadata) != nil {
 		return refuse(codeInconsistentProtocol)
 	}
-	growth, known := consumerBytes+incoming.size(), cmp.Or(g.consumers[req.MemberID], g.staticConsumer(req.InstanceID))
+	growth := consumerBytes + incoming.size()
+	known := cmp.Or(g.consumers[req.MemberID], g.staticConsumer(req.InstanceID))
 	if known != nil {
 		growth = newClassicState(incoming).size() - known.classic.size()
 	}

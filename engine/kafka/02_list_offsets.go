@@ -79,7 +79,8 @@ func handleListOffsets(c *conn, r kmsg.Request) kmsg.Response {
 		number := func(p kmsg.ListOffsetsRequestTopicPartition) int32 { return p.Partition }
 		t.Partitions, _ = distinct(t.Partitions, number)
 		rt := kmsg.NewListOffsetsResponseTopic()
-		rt.Topic, rt.Partitions = t.Topic, make([]kmsg.ListOffsetsResponseTopicPartition, len(t.Partitions))
+		rt.Topic = t.Topic
+		rt.Partitions = make([]kmsg.ListOffsetsResponseTopicPartition, len(t.Partitions))
 		for j := range t.Partitions {
 			p, rp := &t.Partitions[j], &rt.Partitions[j]
 			rp.Partition = p.Partition

@@ -53,7 +53,8 @@ func handleApiVersions(c *conn, r kmsg.Request) kmsg.Response {
 		if req.Version >= 4 { // Older clients reject a supported range that begins at 0 (KAFKA-17011).
 			resp.SupportedFeatures = []kmsg.ApiVersionsResponseSupportedFeature{{Name: name, MaxVersion: version}}
 		}
-		resp.FinalizedFeaturesEpoch, resp.FinalizedFeatures = 1, []kmsg.ApiVersionsResponseFinalizedFeature{
+		resp.FinalizedFeaturesEpoch = 1
+		resp.FinalizedFeatures = []kmsg.ApiVersionsResponseFinalizedFeature{
 			{Name: name, MinVersionLevel: version, MaxVersionLevel: version},
 		}
 	}

@@ -36,7 +36,8 @@ func handleDeleteRecords(c *conn, r kmsg.Request) kmsg.Response {
 	for i := range req.Topics {
 		t := &req.Topics[i]
 		rt := kmsg.NewDeleteRecordsResponseTopic()
-		rt.Topic, rt.Partitions = t.Topic, make([]kmsg.DeleteRecordsResponseTopicPartition, len(t.Partitions))
+		rt.Topic = t.Topic
+		rt.Partitions = make([]kmsg.DeleteRecordsResponseTopicPartition, len(t.Partitions))
 		for j := range t.Partitions {
 			p, rp := &t.Partitions[j], &rt.Partitions[j]
 			rp.Partition, rp.LowWatermark = p.Partition, -1

@@ -44,7 +44,8 @@ func (c *conn) alterConfigs(changes []configChange, replace, validate bool) (res
 		times[resource{int8(q.ResourceType), q.ResourceName}]++
 	}
 	for _, q := range changes {
-		on, ops := resource{int8(q.ResourceType), q.ResourceName}, make([]ConfigOp, len(q.Configs))
+		on := resource{int8(q.ResourceType), q.ResourceName}
+		ops := make([]ConfigOp, len(q.Configs))
 		for i, config := range q.Configs {
 			ops[i] = ConfigOp{Name: config.Name, Op: int8(config.Op), Value: config.Value}
 		}

@@ -58,7 +58,8 @@ func handleDescribeQuotas(c *conn, r kmsg.Request) kmsg.Response {
 			continue
 		}
 		if q.Entity != last {
-			resp.Entries, last = append(resp.Entries, kmsg.DescribeClientQuotasResponseEntry{Entity: entity}), q.Entity
+			resp.Entries = append(resp.Entries, kmsg.DescribeClientQuotasResponseEntry{Entity: entity})
+			last = q.Entity
 		}
 		entry := &resp.Entries[len(resp.Entries)-1]
 		entry.Values = append(entry.Values,

@@ -62,12 +62,14 @@ func handleDescribeUsers(c *conn, r kmsg.Request) kmsg.Response {
 	}
 	names, repeated := distinct(names, func(name string) string { return name })
 	for _, name := range names {
-		result, err := kmsg.DescribeUserSCRAMCredentialsResponseResult{User: name}, errNoCredential
+		result := kmsg.DescribeUserSCRAMCredentialsResponseResult{User: name}
+		err := errNoCredential
 		for i, mechanism := range scramMechanisms {
 			if found, ok := policy.Credential(name, mechanism); ok {
-				result.CredentialInfos, err = append(result.CredentialInfos,
+				result.CredentialInfos = append(result.CredentialInfos,
 					kmsg.DescribeUserSCRAMCredentialsResponseResultCredentialInfo{
-						Mechanism: int8(i + 1), Iterations: int32(found.Iterations)}), nil
+						Mechanism: int8(i + 1), Iterations: int32(found.Iterations)})
+				err = nil
 			}
 		}
 		if repeated[name] && len(req.Users) > 0 {
@@ -104,7 +106,8 @@ func handleAlterUsers(c *conn, r kmsg.Request) kmsg.Response {
 	changes, repeated := distinct(changes, func(q userChange) string { return q.Name })
 	denied := c.wr.grant.onCluster()
 	for i := range changes {
-		result, err := kmsg.AlterUserSCRAMCredentialsResponseResult{User: changes[i].Name}, denied
+		result := kmsg.AlterUserSCRAMCredentialsResponseResult{User: changes[i].Name}
+		err := denied
 		if err == nil {
 			err = c.checkRemoval(removals[result.User])
 		}

@@ -30,7 +30,8 @@ func handleDescribeProducers(c *conn, r kmsg.Request) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.DescribeProducersResponse)
 	asked := newSeen()
 	for _, t := range req.Topics {
-		rt, allowed := kmsg.DescribeProducersResponseTopic{Topic: t.Topic}, c.wr.grant.allows(access.Topic, t.Topic)
+		rt := kmsg.DescribeProducersResponseTopic{Topic: t.Topic}
+		allowed := c.wr.grant.allows(access.Topic, t.Topic)
 		for _, p := range t.Partitions {
 			if !asked.first(t.Topic, p) {
 				continue

@@ -44,7 +44,8 @@ func handleDescribeTopicPartitions(c *conn, r kmsg.Request) kmsg.Response {
 		return req.Cursor != nil && name < req.Cursor.Topic
 	})
 	names, denied := splitTopics(&c.wr.grant, names, func(name *string) string { return *name })
-	left, from := min(max(int(req.ResponsePartitionLimit), 1), describePartitionsMax), int32(0)
+	left := min(max(int(req.ResponsePartitionLimit), 1), describePartitionsMax)
+	from := int32(0)
 	for _, name := range names {
 		from = 0
 		if req.Cursor != nil && name == req.Cursor.Topic {

@@ -89,7 +89,8 @@ func (r *readyList) drain(each func(*fetchPart)) {
 // subscribeAll subscribes a Fetch without a session to each distinct partition.
 func (f *fetch) subscribeAll() {
 	f.ready = newReadyList()
-	subs, known := make([]subscription, len(f.parts)), make(map[Partition]struct{}, len(f.parts))
+	subs := make([]subscription, len(f.parts))
+	known := make(map[Partition]struct{}, len(f.parts))
 	for i := range f.parts {
 		p := &f.parts[i]
 		if _, repeated := known[p.part]; !repeated {

@@ -172,7 +172,8 @@ func (d *draft) replace(t *Topic, n ids.NodeID) {
 				p.Target = append(p.Target, r.Node)
 			}
 		}
-		p.Replicas, p.Lost = d.renumber(p.Replicas, n), append(slices.Clone(p.Lost), Replica{Node: n, ID: lost})
+		p.Replicas = d.renumber(p.Replicas, n)
+		p.Lost = append(slices.Clone(p.Lost), Replica{Node: n, ID: lost})
 		p.Move = d.Index
 		p.ISR = slices.DeleteFunc(slices.Clone(p.ISR), func(m ids.NodeID) bool { return m == n })
 		if p.Leader == n {

@@ -115,7 +115,8 @@ func (c *pieceCache) put(g *generation, index ids.LogIndex, body []byte) {
 	for len(c.list) == cachedPiecesMax || c.bytes+len(body) > cachedPieceBytesMax {
 		c.remove(0)
 	}
-	c.list, c.bytes = append(c.list, cachedPiece{weak.Make(g), index, body}), c.bytes+len(body)
+	c.list = append(c.list, cachedPiece{weak.Make(g), index, body})
+	c.bytes += len(body)
 }
 
 func (c *pieceCache) remove(i int) {

@@ -53,7 +53,8 @@ const cleanedAtBytes = 8
 func wholeGeneration(horizon ids.Offset, pieces []piece, tombstoneMS int64) *generation {
 	g := &generation{horizon: horizon, pieces: slices.Clip(pieces)}
 	if len(pieces) > 0 {
-		g.revision, g.ranges = pieces[0].index, []checkedRange{{end: horizon, tombstoneMS: tombstoneMS}}
+		g.revision = pieces[0].index
+		g.ranges = []checkedRange{{end: horizon, tombstoneMS: tombstoneMS}}
 	}
 	return g
 }
@@ -277,7 +278,8 @@ func (p *Partition) withGeneration(files []LogFile) (out []LogFile) {
 	out = make([]LogFile, 0, len(pieces)+len(files))
 	for _, piece := range pieces {
 		if !piece.empty() {
-			out, start = append(out, LogFile{start, piece.end, piece.maxMS, piece.bytes}), piece.end
+			out = append(out, LogFile{start, piece.end, piece.maxMS, piece.bytes})
+			start = piece.end
 		}
 	}
 	files = slices.DeleteFunc(files, func(f LogFile) bool { return f.End <= g.horizon })

@@ -43,7 +43,8 @@ func (w *window) examine(u *unit) error {
 		if err != nil {
 			return err
 		}
-		b.gone, u.garbage = dead == all, u.garbage+(int64(len(b.data))*int64(dead)+int64(all)-1)/int64(all)
+		b.gone = dead == all
+		u.garbage += (int64(len(b.data))*int64(dead) + int64(all) - 1) / int64(all)
 	}
 	return nil
 }

@@ -205,7 +205,8 @@ func (g *generation) replace(index ids.LogIndex, s *step, parts []part) bool {
 		g.pieces = slices.Concat(g.pieces[:len(g.pieces)-len(rest)], inside, after)
 	}
 	before := g.ranges[:len(g.ranges)-len(g.rangesFrom(s.from))]
-	g.ranges, g.horizon = slices.Concat(before, []checkedRange{checked}, g.rangesFrom(s.end)), max(g.horizon, s.end)
+	g.ranges = slices.Concat(before, []checkedRange{checked}, g.rangesFrom(s.end))
+	g.horizon = max(g.horizon, s.end)
 	return true
 }
 

@@ -69,7 +69,8 @@ func (p *Partition) AdoptStart(start ids.Offset) {
 // obsoleteFront is Obsolete.Front. It does not allocate for a log without carriers.
 func (p *Partition) obsoleteFront() (offset ids.Offset, keep ids.LogIndex) {
 	p.mu.Lock()
-	plain, o := !p.extended, Obsolete{Version: p.obsoleteVersion(), g: p.generation, known: p.published}
+	plain := !p.extended
+	o := Obsolete{Version: p.obsoleteVersion(), g: p.generation, known: p.published}
 	p.mu.Unlock()
 	if plain {
 		return o.Front()

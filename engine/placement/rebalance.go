@@ -78,7 +78,8 @@ func newBalancer(v View, parts []Partition) *balancer {
 		n := &b.nodes[i]
 		n.Replicas, n.Leaders = 0, 0
 		index[n.ID] = i
-		b.racks, b.sites = append(b.racks, racks.of(n.Rack, i)), append(b.sites, sites.of(ids.Site(n.Rack), i))
+		b.racks = append(b.racks, racks.of(n.Rack, i))
+		b.sites = append(b.sites, sites.of(ids.Site(n.Rack), i))
 		if n.eligible() {
 			b.eligible = append(b.eligible, i)
 		}

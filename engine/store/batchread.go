@@ -79,7 +79,8 @@ func (r *batchRead) read(l *Log, f *file, h reader) ([][]byte, error) {
 		} else {
 			segment = ahead[0].segment
 		}
-		r.extents, r.next = extentsIn(segment, rest, r.extents[:0]), extentsIn(segment, ahead, r.next[:0])
+		r.extents = extentsIn(segment, rest, r.extents[:0])
+		r.next = extentsIn(segment, ahead, r.next[:0])
 		items, into := rest[:len(r.extents)], out[len(out)-len(rest):]
 		var err error
 		if segment != 0 {

@@ -79,7 +79,8 @@ func goForm(subject pkix.RDNSequence) string {
 // escapeAttribute escapes the characters that Java escapes, which are more than RFC 2253 requires.
 func escapeAttribute(text string) string {
 	const blanks = " \r"
-	start, end := len(text)-len(strings.TrimLeft(text, blanks)), len(strings.TrimRight(text, blanks))
+	start := len(text) - len(strings.TrimLeft(text, blanks))
+	end := len(strings.TrimRight(text, blanks))
 	var b strings.Builder
 	for i, r := range text {
 		switch {

@@ -8,7 +8,8 @@ func (g *Guard) LogChange(who *Identity, c *Change, err error) {
 	if mutant.SilentChange.On() {
 		return
 	}
-	log, message := g.cfg.Log.With("by", userPrefix+who.User, "from", who.Host), "access changed"
+	log := g.cfg.Log.With("by", userPrefix+who.User, "from", who.Host)
+	message := "access changed"
 	if err != nil {
 		log, message = log.With("err", err), "access change not confirmed"
 	}

@@ -134,7 +134,8 @@ func (p *Policy) Apply(c *Change) (*Policy, error) {
 	if c.First && p.HadUsers() && !mutant.FirstReturns.On() {
 		return p, nil
 	}
-	set, created := slices.SortedStableFunc(slices.Values(c.SetCredentials), compareCredentials), p.Created
+	set := slices.SortedStableFunc(slices.Values(c.SetCredentials), compareCredentials)
+	created := p.Created
 	for i := range set {
 		if set[i].Serial = p.serialOf(set[i].User); set[i].Serial > 0 {
 			continue

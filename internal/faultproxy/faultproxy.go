@@ -210,7 +210,8 @@ func (b *Batch) encode() {
 		b.Records = r.AppendTo(b.Records)
 	}
 	raw := b.AppendTo(nil)
-	b.Length, b.CRC = int32(len(raw)-12), int32(crc32.Checksum(raw[21:], crc32.MakeTable(crc32.Castagnoli)))
+	b.Length = int32(len(raw) - 12)
+	b.CRC = int32(crc32.Checksum(raw[21:], crc32.MakeTable(crc32.Castagnoli)))
 	if b.WrongCRC {
 		b.CRC++
 	}

@@ -71,7 +71,8 @@ func (f *inode) freeIfUnused() (freed int64) {
 
 // free frees the whole pages of a range, and returns the bytes that had a place on the disk.
 func (f *inode) free(off, n int64) (freed int64) {
-	from, to := (off+pageBytes-1)/pageBytes, min((off+n)/pageBytes, int64(len(f.written)))
+	from := (off + pageBytes - 1) / pageBytes
+	to := min((off+n)/pageBytes, int64(len(f.written)))
 	f.uncache(from, to)
 	for i := from; i < to; i++ {
 		if f.written[i] && !f.dirty[i] {

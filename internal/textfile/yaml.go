@@ -146,7 +146,8 @@ func (d *Document) Errorf(key, format string, args ...any) error {
 		if i < 0 {
 			return d.at(at, format, args...)
 		}
-		at, key = entries[i].key.GetToken(), strings.TrimPrefix(key[len(entries[i].name):], ".")
+		at = entries[i].key.GetToken()
+		key = strings.TrimPrefix(key[len(entries[i].name):], ".")
 		entries = d.children(entries[i].value)
 	}
 }

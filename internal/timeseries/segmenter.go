@@ -125,7 +125,8 @@ func (g *segmenter) noise(list []segment) noise {
 	if squares == 0 {
 		return noise{}
 	}
-	variance, correlation := squares/float64(points-len(list)), min(max(products/squares, 0), correlationMax)
+	variance := squares / float64(points-len(list))
+	correlation := min(max(products/squares, 0), correlationMax)
 	return noise{variance: variance, longRun: variance * (1 + correlation) / (1 - correlation)}
 }
 
@@ -235,7 +236,8 @@ func (g *segmenter) drifts(s segment) bool {
 	if third < g.shortest {
 		return false
 	}
-	first, last := segment{from: s.from, to: s.from + third}, segment{from: s.to - third, to: s.to}
+	first := segment{from: s.from, to: s.from + third}
+	last := segment{from: s.to - third, to: s.to}
 	return g.contrast(first, last, g.noise([]segment{first, {from: first.to, to: last.from}, last})) >= 1
 }
 

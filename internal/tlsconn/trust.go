@@ -107,7 +107,8 @@ func (t *Trust) update(u InUse, now time.Time) {
 	if len(t.previous.Chain) > 0 && !slices.EqualFunc(t.previous.Chain, u.Chain, (*x509.Certificate).Equal) {
 		t.renewed.Store(true)
 	}
-	removed, added := !containsAll(u.CAs, t.previous.CAs), !containsAll(t.previous.CAs, u.CAs)
+	removed := !containsAll(u.CAs, t.previous.CAs)
+	added := !containsAll(t.previous.CAs, u.CAs)
 	if removed || added && t.version > 0 {
 		t.version++
 	}

@@ -139,7 +139,8 @@ func (f *slowFile) Space() (int64, error)    { return Space(f.File) }
 // Erase makes the range [off, off+n) read as zeros. It punches out whole pages if it can, and overwrites the rest. The
 // change is durable after Datasync.
 func Erase(f File, off, n int64) error {
-	from, to := (off+DirectAlign-1)/DirectAlign*DirectAlign, (off+n)/DirectAlign*DirectAlign
+	from := (off + DirectAlign - 1) / DirectAlign * DirectAlign
+	to := (off + n) / DirectAlign * DirectAlign
 	if from < to && Punch(f, from, to-from) == nil {
 		return errors.Join(overwrite(f, off, from-off), overwrite(f, to, off+n-to))
 	}

@@ -121,7 +121,8 @@ type memWriteBatch struct {
 func (f *memFile) BeginDirect(p []byte, off int64) error {
 	mustBeAligned(p, off)
 	b := &f.batch
-	b.writes, b.copies = append(b.writes, pendingWrite{p, off}), append(b.copies, bytes.Clone(p))
+	b.writes = append(b.writes, pendingWrite{p, off})
+	b.copies = append(b.copies, bytes.Clone(p))
 	if len(b.writes)%2 == 0 {
 		return nil
 	}

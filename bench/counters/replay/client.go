@@ -74,7 +74,8 @@ func (c *conn) checkResponses(judge func(kmsg.Request, kmsg.Response) error) err
 				return fmt.Errorf("%w: the remaining %d bytes are too few for the header of response %d", errProtocol,
 					len(out), k+1)
 			}
-			n, got := int(binary.BigEndian.Uint32(out))+4, int(binary.BigEndian.Uint32(out[4:]))
+			n := int(binary.BigEndian.Uint32(out)) + 4
+			got := int(binary.BigEndian.Uint32(out[4:]))
 			if got != k+1 || n > len(out) {
 				return fmt.Errorf("%w: got correlation id %d (length %d, %d bytes available), want correlation id %d",
 					errProtocol, got, n, len(out), k+1)

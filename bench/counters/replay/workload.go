@@ -58,7 +58,8 @@ type burst struct {
 
 // newWorkload generates the workload. The result is always the same.
 func newWorkload() *workload {
-	w, r := &workload{sent: map[int]uint32{}}, rand.New(rand.NewPCG(seed, 0x7265706c6179))
+	w := &workload{sent: map[int]uint32{}}
+	r := rand.New(rand.NewPCG(seed, 0x7265706c6179))
 	var sequence [partitions]int32
 	for i := range warmSteps + steps {
 		s := step{tick: i%tickEvery == tickEvery-1}

@@ -339,7 +339,8 @@ func (l *Load) Run(ctx context.Context, in *lab.Lab, name string, cfg loadgen.Co
 	case err != nil:
 		return paired.Outcome{Status: paired.Invalid, Problem: textfile.PrintableLine(err.Error())}, r, nil
 	}
-	out.Values, out.LongestMS = l.values(r, marks), math.Round(l.longestWait(waits, &cfg, r).Seconds()*1e4)/10
+	out.Values = l.values(r, marks)
+	out.LongestMS = math.Round(l.longestWait(waits, &cfg, r).Seconds()*1e4) / 10
 	onlyCPU := len(l.Deciding) == 1 && l.Deciding[0].Name == valueCPU
 	lagMatters := (cfg.Rate > 0 || l.Lane == LaneImages) && !onlyCPU
 	out.Lagged = lagMatters && r.Saturated == loadgen.BottleneckGenerator

@@ -59,7 +59,8 @@ func (c *Cluster) Settings(ctx context.Context) Settings {
 
 // topicConfigs returns the effective configs of the first topic, and whether a dyno broker described them.
 func (c *Cluster) topicConfigs(ctx context.Context) (s Settings, isDyno bool) {
-	req, topic := kmsg.NewPtrDescribeConfigsRequest(), kmsg.NewDescribeConfigsRequestResource()
+	req := kmsg.NewPtrDescribeConfigsRequest()
+	topic := kmsg.NewDescribeConfigsRequestResource()
 	topic.ResourceType, topic.ResourceName = kmsg.ConfigResourceTypeTopic, c.created[0]
 	req.Resources, req.IncludeDocumentation = append(req.Resources, topic), true
 	s = Settings{}

@@ -170,7 +170,8 @@ func (m *Macro) warmUp(ctx context.Context, r *macroRun) error {
 // config returns the load of the phase for one run.
 func (p *phase) config(r *macroRun) loadgen.Config {
 	cfg := p.load.Config
-	cfg.Brokers, cfg.Seed = r.clusters[p.cluster].Brokers(), uint64(RunsPerBlock*r.Turn.Number+r.Turn.Place)
+	cfg.Brokers = r.clusters[p.cluster].Brokers()
+	cfg.Seed = uint64(RunsPerBlock*r.Turn.Number + r.Turn.Place)
 	return cfg
 }
 
@@ -345,7 +346,8 @@ func (m *Macro) sustained(ctx context.Context, p *phase, r *macroRun) (int64, er
 	}
 	// A commit that never frees space would look fast.
 	if seen := window.Last().Brokers.Seen; seen[lab.MetricReclaimed] == 0 || seen[lab.MetricFreed] == 0 {
-		r.out.Status, r.out.Problem = paired.Invalid, "past the WAL budget: the brokers freed no WAL or no records"
+		r.out.Status = paired.Invalid
+		r.out.Problem = "past the WAL budget: the brokers freed no WAL or no records"
 	}
 	return got.Acked, nil
 }

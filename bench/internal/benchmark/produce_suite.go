@@ -301,8 +301,8 @@ func (s *suite) measureBurst(ctx context.Context, b *lab.CellEnv, arm string) er
 	if arm != conclusion.ArmSaturate {
 		most, ok := b.Earlier(conclusion.ArmSaturate, "throughput")
 		if !ok {
-			b.Rep.Status, b.Rep.Problem = record.Invalid,
-				"no saturating repetition was valid, so the rate of this load is unknown"
+			b.Rep.Status = record.Invalid
+			b.Rep.Problem = "no saturating repetition was valid, so the rate of this load is unknown"
 			return nil
 		}
 		// Reuse the load generator's maximum rate, which was measured with the same records and clients at full load.
@@ -404,7 +404,8 @@ func suiteVerdict(run *record.Run) record.Verdict {
 	var unsaid []string
 	for _, arm := range run.Arms {
 		for _, rep := range arm.Repetitions {
-			records, unchecked = records+rep.Values["acked"], unchecked+rep.Values[conclusion.ValueUnchecked]
+			records += rep.Values["acked"]
+			unchecked += rep.Values[conclusion.ValueUnchecked]
 			text := fmt.Sprintf("%s, repetition %d: %s", arm.Name, rep.Number, rep.Problem)
 			switch rep.Status {
 			case record.Failed:

@@ -120,7 +120,8 @@ func (c *Comparison) prepare() (err error) {
 	shortest := lab.WindowMin
 	c.Long = c.Long || c.Benchmark != nil
 	if c.Sequential() {
-		c.Warmup, c.Window = cmp.Or(c.Warmup, time.Second), cmp.Or(c.Window, benchmark.DefaultWindow)
+		c.Warmup = cmp.Or(c.Warmup, time.Second)
+		c.Window = cmp.Or(c.Window, benchmark.DefaultWindow)
 		shortest = benchmark.DefaultWindow / 2
 	}
 	c.Warmup = cmp.Or(c.Warmup, 3*time.Second) // the brokers' CPU usage is stable after this time
@@ -209,7 +210,8 @@ func (c *Comparison) rule() (gate.Rule, error) {
 	}
 	r := gate.Default()
 	if !c.Micro {
-		r.Looks, r.Confirm = []int{benchmark.LongBlocks, benchmark.LongBlocksMax}, benchmark.LongConfirm
+		r.Looks = []int{benchmark.LongBlocks, benchmark.LongBlocksMax}
+		r.Confirm = benchmark.LongConfirm
 	}
 	r.Metrics, r.Nulls = c.Benchmark(nil).Metrics(), c.Nulls
 	return c.restrict(r)
@@ -393,7 +395,8 @@ func (c *Comparison) estimate(minutes func(blocks int) int) string {
 		return fmt.Sprintf("a clear verdict takes about %d min, and an unclear one up to %d", minutes(blocks),
 			max(minutes(s.Patience), int(math.Ceil(s.Seconds/60))+1))
 	}
-	least, most := minutes(rule.Slots(rule.Looks[0])), minutes(rule.Slots(rule.Looks[len(rule.Looks)-1]))
+	least := minutes(rule.Slots(rule.Looks[0]))
+	most := minutes(rule.Slots(rule.Looks[len(rule.Looks)-1]))
 	span := fmt.Sprint(least)
 	if most > least {
 		span = fmt.Sprintf("%d to %d", least, most)

@@ -203,7 +203,8 @@ func (c *execution) Run(ctx context.Context, turns []paired.Turn) iter.Seq2[pair
 // run performs one group of concurrent runs, each in its own temporary directory.
 func (c *execution) run(ctx context.Context, turns []paired.Turn) ([]paired.Outcome, error) {
 	r, first := c.lab.Progress, turns[0]
-	r.Done, r.Total = benchmark.RunsPerBlock*first.Done+first.Place-1, benchmark.RunsPerBlock*first.Of
+	r.Done = benchmark.RunsPerBlock*first.Done + first.Place - 1
+	r.Total = benchmark.RunsPerBlock * first.Of
 	r.Say(benchmark.RunName(first), "wait for quiet", "")
 	// If the machine stays busy, the run proceeds and the interference is treated as noise.
 	if _, err := machine.WaitQuiet(ctx, c.lab.Opt.Quiet.Between()); err != nil {

@@ -24,7 +24,8 @@ func (c *session) print(run *record.Run, v *conclusion.Verdict, dir, report stri
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', tabwriter.AlignRight)
 	fmt.Fprint(t, v.Named("metric\tbase\thead\tchange\tdetectable\t\t\n"))
 	for _, col := range c.measures.Columns() {
-		base, head := col.Middle(run.Arm(v.Named("base"))), col.Middle(run.Arm(v.Named("head")))
+		base := col.Middle(run.Arm(v.Named("base")))
+		head := col.Middle(run.Arm(v.Named("head")))
 		if base == "-" && head == "-" {
 			continue
 		}

@@ -90,7 +90,8 @@ func (c *session) publish(led *paired.Ledger, end paired.End, v *conclusion.Verd
 	v.Text = conclusion.Join(v.Text, c.cfg.Caveat)
 	results := map[gate.Verdict]string{gate.Pass: record.OK, gate.Fail: record.Failed,
 		gate.Inconclusive: record.Unclear}
-	run.Verdict.Result, run.Verdict.Text = cmp.Or(results[v.Verdict], record.Invalid), string(v.Verdict)+": "+v.Text
+	run.Verdict.Result = cmp.Or(results[v.Verdict], record.Invalid)
+	run.Verdict.Text = string(v.Verdict) + ": " + v.Text
 	if base, head := led.InvalidRuns(&c.cfg.plan); base+head > 0 {
 		c.lab.CautionLast(v.Named(fmt.Sprintf("%d runs of base and %d of head were invalid: blocks with an invalid "+
 			"run are excluded, and too many invalid runs of head prevent a PASS", base, head)))

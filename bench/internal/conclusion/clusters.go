@@ -123,7 +123,8 @@ func (v *Verdict) Conditions() []string {
 // clusterJudgements assesses the settings, the steadiness and the control of a comparison of clusters.
 func clusterJudgements(v *Verdict) []Judgement {
 	alike := Judgement{record.OK, "Settings equal", settingNames(v.Clusters.Settings)}
-	unequal, unknown := settingNames(v.Clusters.With(Unequal)), settingNames(v.Clusters.With(Unknown))
+	unequal := settingNames(v.Clusters.With(Unequal))
+	unknown := settingNames(v.Clusters.With(Unknown))
 	switch {
 	case len(v.Clusters.Settings) == 0:
 		alike = Judgement{record.Unclear, "Settings unknown", "the comparison ended before they were read"}

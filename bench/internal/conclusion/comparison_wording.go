@@ -99,7 +99,8 @@ func (v *Verdict) scope() string {
 	onlyCPU := true
 	for _, f := range v.findings() {
 		m := v.medians(f.Metric)
-		names, onlyCPU = append(names, NameOf(f.Metric)), onlyCPU && m != nil && m.Unit == "cpu-s/Mrecord"
+		names = append(names, NameOf(f.Metric))
+		onlyCPU = onlyCPU && m != nil && m.Unit == "cpu-s/Mrecord"
 	}
 	if v.Decision != nil && v.Decision.Tails != nil {
 		names, onlyCPU = append(names, "stalls"), false

@@ -87,7 +87,8 @@ func TextOf(run *record.Run, t *record.Target) TargetText {
 		x.Found = "just above " + x.Found
 	}
 	if t.Worst {
-		x.interval, level = fmt.Sprintf("the worst of %d, best %s", t.Repetitions, show(t.Low)), ""
+		x.interval = fmt.Sprintf("the worst of %d, best %s", t.Repetitions, show(t.Low))
+		level = ""
 	}
 	if t.Worst && t.Result == record.Failed && t.Repetitions == 0 {
 		x.Found, x.interval = "not measured", "no repetition reached the measurement"

@@ -30,7 +30,8 @@ type Placed struct {
 func (i *Image) Broker(node int, machine string) *Placed {
 	at := slices.IndexFunc(i.Brokers, func(p Placed) bool { return p.Node == node && p.Machine == machine })
 	if at < 0 {
-		at, i.Brokers = len(i.Brokers), append(i.Brokers, Placed{Node: node, Machine: machine})
+		at = len(i.Brokers)
+		i.Brokers = append(i.Brokers, Placed{Node: node, Machine: machine})
 	}
 	return &i.Brokers[at]
 }

@@ -88,7 +88,8 @@ func ParseLimit(text string, cfg *loadgen.Config) (Limit, error) {
 
 func parseLimit(text string) (Limit, error) {
 	name, operator, value := splitLimit(text)
-	l, upper := Limit{Text: text, Figure: name}, slices.Contains(upperBounds, operator)
+	l := Limit{Text: text, Figure: name}
+	upper := slices.Contains(upperBounds, operator)
 	digits, percent := strings.CutSuffix(value, "%")
 	number, err := strconv.ParseFloat(digits, 64)
 	if count, ok := setting.ParseCount(digits); ok {
@@ -187,8 +188,9 @@ func (l Limit) compare(r *loadgen.Result) JudgedLimit {
 	name, share := strings.CutSuffix(l.Figure, shareSuffix)
 	f, measured := FindFigure(LoadFigures(r), name)
 	if ns, further := r.Detail.Percentiles[name]; further {
-		f, measured = LoadFigure{Unit: record.Unit{Unit: "ns"}, Group: GroupLatency, Value: float64(ns),
-			Title: strings.NewReplacer("e2e_", "end-to-end ", "_", " ").Replace(name), Doubt: doubt(r, name)}, true
+		f = LoadFigure{Unit: record.Unit{Unit: "ns"}, Group: GroupLatency, Value: float64(ns),
+			Title: strings.NewReplacer("e2e_", "end-to-end ", "_", " ").Replace(name), Doubt: doubt(r, name)}
+		measured = true
 	}
 	switch {
 	case measured:

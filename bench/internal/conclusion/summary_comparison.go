@@ -42,7 +42,8 @@ func comparisonAnswer(run *record.Run, v *Verdict) Answer {
 		a.Judgements[0] = Judgement{record.Unclear, "Commits not comparable", v.Text}
 	}
 	if v.Clusters != nil {
-		a.Title, a.Judgements = fmt.Sprintf("Is %s B worse than %[1]s A?", v.Clusters.Kind()), clusterJudgements(v)
+		a.Title = fmt.Sprintf("Is %s B worse than %[1]s A?", v.Clusters.Kind())
+		a.Judgements = clusterJudgements(v)
 		a.Detail = fmt.Sprintf("A is %s. B is %s.", v.Clusters.A, v.Clusters.B)
 		if v.Verdict == gate.Unmeasurable {
 			a.Text = "No answer: " + v.Text
@@ -156,7 +157,8 @@ func experimentAnswer(run *record.Run) Answer {
 		a.Text = fmt.Sprintf("%d of %d targets met. %s: %s, target %s", met, len(targets), a.Figures[0].About,
 			a.Figures[0].Value, TextOf(run, &targets[0]).Want)
 	} else if strings.HasPrefix(name, SearchName) {
-		a.Title, a.Figures = "The highest rate that meets "+fmt.Sprint(run.Config["slo"]), searchHeadlines(&run.Verdict)
+		a.Title = "The highest rate that meets " + fmt.Sprint(run.Config["slo"])
+		a.Figures = searchHeadlines(&run.Verdict)
 	} else if best, measure := bestHeadline(run); measure != "" {
 		a.Figures = []Headline{best}
 		a.Text = fmt.Sprintf("%s has the best %s of %d configurations", best.About, measure, len(run.Arms))

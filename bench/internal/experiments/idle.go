@@ -97,7 +97,8 @@ func runWithTimeout(ctx context.Context, b *lab.CellEnv, limit time.Duration, wo
 	defer cancel()
 	err := work(limited)
 	if err != nil && ctx.Err() == nil && errors.Is(limited.Err(), context.DeadlineExceeded) {
-		b.Rep.Status, b.Rep.Problem = record.Invalid, fmt.Sprintf("the repetition took longer than %v", limit)
+		b.Rep.Status = record.Invalid
+		b.Rep.Problem = fmt.Sprintf("the repetition took longer than %v", limit)
 		return nil
 	}
 	return err

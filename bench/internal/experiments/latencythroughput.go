@@ -102,8 +102,8 @@ func offerShareOf(c *lab.Cell, reference string, share int) {
 	c.Measure = func(ctx context.Context, b *lab.CellEnv) error {
 		most, ok := b.Earlier(reference, "throughput")
 		if !ok {
-			b.Rep.Status, b.Rep.Problem = record.Invalid,
-				"no repetition of "+reference+" was valid, so its maximum is not known"
+			b.Rep.Status = record.Invalid
+			b.Rep.Problem = "no repetition of " + reference + " was valid, so its maximum is not known"
 			return nil
 		}
 		b.Overload, b.Offer = true, math.Round(most*float64(share)/100)

@@ -37,7 +37,8 @@ var (
 
 func buildPartitions(cfg lab.ExperimentConfig) lab.Experiment {
 	p := scenario.NewPlan(cfg)
-	p.E.Units, p.Connect = slices.Concat(conclusion.LoadUnits, conclusion.UnitsOf(idleValues...)), partitionsConnect
+	p.E.Units = slices.Concat(conclusion.LoadUnits, conclusion.UnitsOf(idleValues...))
+	p.Connect = partitionsConnect
 	p.E.Columns = slices.Concat(conclusion.ColumnsOf("throughput", "response_p50", "response_p99", "response_p999",
 		"fsyncs", "entries_per_sync",
 		"broker_cpu", "client_cpu", "broker_rss", "lost"), conclusion.ColumnsOf(idleValues...))

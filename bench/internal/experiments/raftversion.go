@@ -74,8 +74,8 @@ func measureRaft(ctx context.Context, b *lab.CellEnv, version string, peers bool
 		return err
 	}
 	if !strings.HasPrefix(res.Version, version) {
-		b.Rep.Status, b.Rep.Problem = record.Invalid,
-			fmt.Sprintf("%s was built with raft %s, want %s0", j.Name, res.Version, version)
+		b.Rep.Status = record.Invalid
+		b.Rep.Problem = fmt.Sprintf("%s was built with raft %s, want %s0", j.Name, res.Version, version)
 	}
 	b.Rep.Values = map[string]float64{"propose": res.ProposeNs, "proposals": 1e9 / res.ProposeNs,
 		"follow": res.FollowNs, "follows": 1e9 / res.FollowNs,

@@ -44,7 +44,8 @@ func addPipelined(p *scenario.Plan) {
 			reps = p.Headline()
 		}
 		name := conclusion.SizeName(size)
-		block, s := "pipelined-"+name, scenario.Shape{SizeBytes: size, Partitions: process.DefaultPartitions}
+		block := "pipelined-" + name
+		s := scenario.Shape{SizeBytes: size, Partitions: process.DefaultPartitions}
 		dyno, always := "pipelined/dyno-"+name, "pipelined/nats-always-"+name
 		p.Dyno(dyno, block, s, reps, nil)
 		p.Nats(always, block, scenario.NatsAlways, s, reps)
@@ -85,8 +86,8 @@ func addPartitionCounts(p *scenario.Plan) {
 		name string
 		rate float64
 	}{{"rate", fixedRate}, {"saturate", 0}} {
-		few, many := fmt.Sprintf("partitions/%s-%d", load.name, process.DefaultPartitions),
-			fmt.Sprintf("partitions/%s-%d", load.name, scenario.ManyPartitions)
+		few := fmt.Sprintf("partitions/%s-%d", load.name, process.DefaultPartitions)
+		many := fmt.Sprintf("partitions/%s-%d", load.name, scenario.ManyPartitions)
 		s := scenario.Shape{SizeBytes: conclusion.Kib, Partitions: process.DefaultPartitions, Rate: load.rate}
 		if load.rate > 0 {
 			s.Spread = 1 // Otherwise only a few partitions would be active at a time.

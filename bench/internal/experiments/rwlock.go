@@ -66,7 +66,8 @@ func buildRwlock(cfg lab.ExperimentConfig) lab.Experiment {
 		p.SlowFamily(f.family, rwlockConfigs, scenario.Shape{Partitions: 1, Nodes: f.nodes}, []int{1, 16, 64, 128, 512})
 	}
 	addLookups(p)
-	none, baseline := scenario.HeadlineName(rwlockConfigs[0]), scenario.HeadlineName(rwlockConfigs[5])
+	none := scenario.HeadlineName(rwlockConfigs[0])
+	baseline := scenario.HeadlineName(rwlockConfigs[5])
 	for _, a := range rwlockConfigs[1:4] {
 		p.AtLeast("throughput with lock "+a.Name+" vs. none", "throughput", scenario.HeadlineName(a), none, rwlockCheap)
 	}

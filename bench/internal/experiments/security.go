@@ -66,7 +66,8 @@ func buildSecurity(cfg lab.ExperimentConfig) lab.Experiment {
 		setup := eightPartitions(3)
 		setup.RecordBytes, setup.BudgetBytes = row.size, row.budgetBytes
 		setup.SegmentBytes = row.segmentMiB * conclusion.Mib
-		s, title := p.shortLoad(setup, row.clients...), fmt.Sprintf("3 nodes, records of %d bytes", row.size)
+		s := p.shortLoad(setup, row.clients...)
+		title := fmt.Sprintf("3 nodes, records of %d bytes", row.size)
 		p.E.Config["title_"+row.name] = title
 		plain := p.add(row.name, "plaintext", s, 0, s.Saturate).Arm
 		s.Secure = true

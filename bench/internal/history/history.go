@@ -117,7 +117,8 @@ func Trends(lines []Line) (trends []*Trend) {
 				return sameSeries && compatibleWork
 			})
 			if at < 0 {
-				at, trends = len(trends), append(trends, &Trend{Lane: l.Lane, Reference: l.Reference, Metric: name})
+				at = len(trends)
+				trends = append(trends, &Trend{Lane: l.Lane, Reference: l.Reference, Metric: name})
 			}
 			t := trends[at]
 			t.work = cmp.Or(t.work, l.Work)

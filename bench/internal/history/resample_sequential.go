@@ -75,7 +75,8 @@ func simulateSequential(ctx context.Context, w io.Writer, blocks []trialBlock, r
 func resampleSequential(starts [][]trialBlock, rule gate.Rule, worse map[string]float64,
 	seed uint64) (*gate.Decision, error) {
 	random := rand.New(rand.NewPCG(seed, 0))
-	e, times := &gate.Evidence{Base: "base", Head: "head", Seed: random.Uint64()}, factors(rule, worse)
+	e := &gate.Evidence{Base: "base", Head: "head", Seed: random.Uint64()}
+	times := factors(rule, worse)
 	for share := 1.0; ; {
 		for _, i := range random.Perm(len(starts)) {
 			swap := random.IntN(2) == 1

@@ -48,7 +48,8 @@ type Config struct {
 
 // Prepare fills in the defaults, and checks the images and the template. Error: ErrUsage.
 func (c *Config) Prepare() error {
-	c.Nodes, c.Timeout = cmp.Or(c.Nodes, process.DefaultNodes), cmp.Or(c.Timeout, 5*time.Minute)
+	c.Nodes = cmp.Or(c.Nodes, process.DefaultNodes)
+	c.Timeout = cmp.Or(c.Timeout, 5*time.Minute)
 	for _, image := range []string{c.A, c.B} {
 		if image == "" || strings.ContainsFunc(image, func(r rune) bool { return r <= ' ' || r >= unicode.MaxASCII }) {
 			return fmt.Errorf("%w: invalid image %q: want both --a-image and --b-image, with names such as "+
@@ -169,7 +170,8 @@ func (d *Deployment) place(ctx context.Context, deadline time.Time) (sides [2][]
 			if err := d.api.createPod(ctx, w.name, manifest); err != nil {
 				return sides, fmt.Errorf("failed to create the pod of %s: %w%s", w.title, err, remedyFor(err.Error()))
 			}
-			d.brokers, sides[s][n] = append(d.brokers, w), Broker{Address: i.hosts[n] + ":" + kafkaPort, pod: w.name}
+			d.brokers = append(d.brokers, w)
+			sides[s][n] = Broker{Address: i.hosts[n] + ":" + kafkaPort, pod: w.name}
 		}
 	}
 	pods, err := d.await(ctx, roleBroker, deadline, d.brokersRun)
@@ -223,7 +225,8 @@ func (d *Deployment) StartAgents(ctx context.Context, count int) (machines map[s
 			p := &pods[i]
 			name := p.Spec.Hostname
 			if p.running() {
-				machines[name], d.agents = p.Spec.NodeName, append(d.agents, watched{p.Metadata.Name, "agent " + name})
+				machines[name] = p.Spec.NodeName
+				d.agents = append(d.agents, watched{p.Metadata.Name, "agent " + name})
 			} else { // the Job replaces a pod that has failed
 				w.consider("agent "+name, p)
 			}

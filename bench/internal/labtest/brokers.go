@@ -350,7 +350,8 @@ func FakeLab(t *testing.T, way string) lab.Options {
 		Results: filepath.Join(t.TempDir(), "results"), Profiles: filepath.Join(t.TempDir(), "profiles"),
 		Child: []string{os.Args[0], "child"}, Out: &strings.Builder{}, Err: &strings.Builder{},
 	}
-	opt.Lock, opt.Quiet = fmt.Sprintf("@dyno-lab-test-%s-%d", t.Name(), os.Getpid()), machine.AnyLoad
+	opt.Lock = fmt.Sprintf("@dyno-lab-test-%s-%d", t.Name(), os.Getpid())
+	opt.Quiet = machine.AnyLoad
 	opt.Probe = probeOnce
 	t.Cleanup(func() {
 		if pids := alive(mark); len(pids) > 0 {

@@ -39,7 +39,8 @@ func (c *Cluster) Add(ctx context.Context, client *http.Client, dir string, more
 		return err
 	}
 	at := func(offset int) string { return fmt.Sprint("127.0.0.1:", port+offset) }
-	first, n := c.Nodes[0], Node{ID: len(c.Nodes) + 1, Kafka: at(0), Raft: at(RaftOffset), Admin: at(2 * RaftOffset)}
+	first := c.Nodes[0]
+	n := Node{ID: len(c.Nodes) + 1, Kafka: at(0), Raft: at(RaftOffset), Admin: at(2 * RaftOffset)}
 	id := strconv.Itoa(n.ID)
 	for _, args := range [][]string{
 		{"cluster", "add-node", "--node", id, "--admin", first.Admin},

@@ -73,7 +73,8 @@ func ageCharts(run *record.Run) (charts []chart) {
 // draw returns the line of a repetition, and the dots that mark its restarts.
 func (c ageChart) draw(rep *record.Repetition, line draw.Series) []draw.Series {
 	line.Line = true
-	dots, restarts := draw.Series{Hue: line.Hue, Dots: true}, rep.Series[conclusion.SeriesRestarts]
+	dots := draw.Series{Hue: line.Hue, Dots: true}
+	restarts := rep.Series[conclusion.SeriesRestarts]
 	step := time.Duration(rep.Values[conclusion.ValueStep])
 	for i, value := range rep.Series[c.series] {
 		if value == 0 { // the step has no value

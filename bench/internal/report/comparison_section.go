@@ -248,8 +248,8 @@ func blockChanges(run *record.Run, v *conclusion.Verdict, prefix string, unit re
 // or have a note, and the second lists all other counters.
 func (s *section) counters(rows []gate.Row) {
 	head := []string{"counter", "base", "head", "change", "verdict"}
-	moved, still := draw.Table{Title: "Changed counters", Head: head},
-		draw.Table{Title: "Unchanged counters", Head: head}
+	moved := draw.Table{Title: "Changed counters", Head: head}
+	still := draw.Table{Title: "Unchanged counters", Head: head}
 	for i := range rows {
 		r := &rows[i]
 		change, verdict := "-", string(r.Verdict)
@@ -302,7 +302,8 @@ func (p *page) attribution() (section, error) {
 	s := section{ID: "where", Title: "Where head takes more CPU time",
 		Words:  append([]string{a.Headline() + "."}, below...),
 		Tables: []draw.Table{{Title: "Functions that got slower", Head: columns, Rows: rows}}}
-	base, head := flame.Side{Name: "base", Cost: a.Total.Base}, flame.Side{Name: "head", Cost: a.Total.Head}
+	base := flame.Side{Name: "base", Cost: a.Total.Base}
+	head := flame.Side{Name: "head", Cost: a.Total.Head}
 	var baseErr, headErr error
 	base.Profile, baseErr = readProfile(conclusion.BaseProfile, profilesOf(p.dir), a.Profiles)
 	head.Profile, headErr = readProfile(conclusion.HeadProfile, profilesOf(p.dir), a.Profiles)

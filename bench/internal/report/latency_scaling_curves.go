@@ -65,7 +65,8 @@ func (p *page) scaling() (section, error) {
 		own := slices.DeleteFunc(slices.Clone(all), func(f record.Fit) bool { return f.Where != sc.Where })
 		low, high := math.Inf(1), 0.0
 		for _, path := range sc.Paths {
-			low, high = min(low, path.Cells[0].Producers), max(high, path.Cells[len(path.Cells)-1].Producers)
+			low = min(low, path.Cells[0].Producers)
+			high = max(high, path.Cells[len(path.Cells)-1].Producers)
 		}
 		p.plotScaling(&s, sc, own, low, high)
 		if len(own) > 0 {

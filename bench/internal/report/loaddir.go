@@ -153,7 +153,8 @@ func writeLoad(dir, other string) (string, error) {
 // benchRun converts the load for record.WriteBench. A run that did not complete or violated a guarantee gets a
 // benchmark name of its own, so that benchstat does not mix it with valid runs.
 func (l *loadDir) benchRun() *record.Run {
-	run, rep := &record.Run{ID: "dyno-load"}, record.Repetition{Status: record.OK, Values: map[string]float64{}}
+	run := &record.Run{ID: "dyno-load"}
+	rep := record.Repetition{Status: record.OK, Values: map[string]float64{}}
 	for _, f := range conclusion.LoadFigures(&l.Result) {
 		run.Units, rep.Values[f.Name] = append(run.Units, f.Unit), f.Value
 	}

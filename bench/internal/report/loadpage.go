@@ -86,7 +86,8 @@ func (l *loadDir) settings() [][2]string {
 }
 
 func (l *loadDir) limits() section {
-	s, t := section{ID: "slo", Title: "SLO"}, draw.Table{Head: []string{"limit", "result", "found"}, Words: 2}
+	s := section{ID: "slo", Title: "SLO"}
+	t := draw.Table{Head: []string{"limit", "result", "found"}, Words: 2}
 	for _, limit := range l.outcome.Limits {
 		t.Rows = append(t.Rows, []string{limit.Text, limit.Word(), limit.Found})
 	}
@@ -244,7 +245,8 @@ func clip(text string) string {
 const plottedBrokersMax = 6
 
 func plotBroker(plot *draw.Plot, b *loadgen.BrokerResult, hue int) {
-	line, q := draw.Series{Name: fmt.Sprint("broker ", b.ID), Hue: hue, Line: true, Dots: true}, b.Service
+	line := draw.Series{Name: fmt.Sprint("broker ", b.ID), Hue: hue, Line: true, Dots: true}
+	q := b.Service
 	for i, ns := range []int64{q.P50, q.P90, q.P99, q.P999} {
 		line.Points = append(line.Points, draw.Point{X: max(float64(i), math.Log10(2)),
 			Y: max(float64(ns)/1e6, spectrumMin)})

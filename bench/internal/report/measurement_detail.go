@@ -171,7 +171,8 @@ const sliverMax = 0.5
 
 // rates plots the offered, sent and acknowledged records per second.
 func (s *section) rates(seconds []second, offered float64) {
-	sent, answered := draw.Series{Name: "sent", Hue: 2}, draw.Series{Name: "acknowledged", Hue: 0}
+	sent := draw.Series{Name: "sent", Hue: 2}
+	answered := draw.Series{Name: "acknowledged", Hue: 0}
 	var rates []float64
 	for i := range seconds {
 		now := &seconds[i]

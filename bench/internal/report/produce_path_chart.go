@@ -41,7 +41,8 @@ func pathChart(run *record.Run) *draw.Strip {
 		}
 		st.Title = fmt.Sprintf("Throughput: %s clients, %s-byte records, %s-node cluster",
 			params[conclusion.ParamProducers], params["size"], params["nodes"])
-		iv, median := stats.MedianInterval(values, conclusion.Confidence), stats.Median(values)
+		iv := stats.MedianInterval(values, conclusion.Confidence)
+		median := stats.Median(values)
 		st.Rows = append(st.Rows, draw.Row{Name: path + ": " + cmp.Or(pathTitles[path], "another path"), Dots: values,
 			Low: iv.Low, Mid: median, High: iv.High, Note: conclusion.Grouped(median) + " records/s"})
 	}

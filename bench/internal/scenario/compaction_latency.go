@@ -22,7 +22,8 @@ func (s Sustained) Updates(ctx context.Context, b *lab.CellEnv, reference string
 	rate, known := b.Earlier(reference, "offered")
 	if !known {
 		plain, first := s.Setup, *b
-		plain.Compacted, first.Rep = false, &record.Repetition{Status: record.OK, Values: map[string]float64{}}
+		plain.Compacted = false
+		first.Rep = &record.Repetition{Status: record.OK, Values: map[string]float64{}}
 		err := s.measure(ctx, &first, plain, func(ctx context.Context, t *testbed) error {
 			sustained, err := s.saturate(ctx, t, s.Clients[0], 0, nil)
 			rate = math.Ceil(sustained / 4)

@@ -208,8 +208,8 @@ func (m *member) runClassic(ctx context.Context, all *joinTracker) error {
 	join.Version = 7
 	join.Group = groupName
 	join.ProtocolType = "consumer"
-	join.SessionTimeoutMillis, join.RebalanceTimeoutMillis = int32(groupSession.Milliseconds()),
-		int32(groupSession.Milliseconds())
+	join.SessionTimeoutMillis = int32(groupSession.Milliseconds())
+	join.RebalanceTimeoutMillis = int32(groupSession.Milliseconds())
 	said := kmsg.ConsumerMemberMetadata{Topics: []string{process.LoadTopic}}
 	join.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: said.AppendTo(nil)}}
 	for {
@@ -447,7 +447,8 @@ func ReadShared(ctx context.Context, b *lab.CellEnv, records int64, pairs int) e
 				}
 				took[group] = t.Seconds()
 			}
-			rates, times = append(rates, float64(records)/took[grouped]), append(times, took[grouped]/took[assigned])
+			rates = append(rates, float64(records)/took[grouped])
+			times = append(times, took[grouped]/took[assigned])
 		}
 		b.Rep.Values["throughput"], b.Rep.Values["group_time"] = stats.Median(rates), stats.Median(times)
 		return nil

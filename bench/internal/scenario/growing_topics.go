@@ -182,7 +182,8 @@ func (e Everyday) addValues(v map[string]float64, w, whole lab.Window) error {
 	v["throughput"], v["bandwidth"] = w.Rate(), w.Rate()*float64(e.RecordBytes)/1e6
 	w.AddCPU(v)
 	v["broker_cores"] = (last.Use.Cpu - first.Use.Cpu) / last.At.Sub(first.At).Seconds()
-	v["broker_rss"], v["cpu_busy"] = float64(last.Use.RssBytes), machine.BusyShare(w[0].Machine, w.Last().Machine)
+	v["broker_rss"] = float64(last.Use.RssBytes)
+	v["cpu_busy"] = machine.BusyShare(w[0].Machine, w.Last().Machine)
 	if raw := v[conclusion.ValueDiskWrite]; raw > 0 {
 		v["payload_of_raw"] = v["bandwidth"] * float64(e.Nodes) / raw
 	}

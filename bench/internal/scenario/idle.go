@@ -99,8 +99,8 @@ func AwaitQuiet(ctx context.Context, b *lab.CellEnv, c *process.Cluster, quiet t
 			return false, err
 		}
 	}
-	b.Rep.Status, b.Rep.Problem = record.Invalid,
-		fmt.Sprintf("the Raft groups did not become idle within %v", idleQuietTries*quiet)
+	b.Rep.Status = record.Invalid
+	b.Rep.Problem = fmt.Sprintf("the Raft groups did not become idle within %v", idleQuietTries*quiet)
 	return false, nil
 }
 

@@ -332,6 +332,7 @@ func (s Sustained) reread(ctx context.Context, t *testbed) error {
 		rates, spent = append(rates, res.Report.BytesPerS/1e6), spent+res.Detail.Window
 	}
 	v := t.env.Rep.Values
-	v["read_rate"], v["read_cpu_busy"] = stats.Median(rates), machine.BusyShare(before, machine.ReadPressures())
+	v["read_rate"] = stats.Median(rates)
+	v["read_cpu_busy"] = machine.BusyShare(before, machine.ReadPressures())
 	return nil
 }

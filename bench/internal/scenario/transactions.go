@@ -29,7 +29,8 @@ func noteTransactions(b *lab.CellEnv, res *lab.LoadResult) {
 func (s Sustained) compareIsolation(ctx context.Context, t *testbed) error {
 	spec := t.spec(process.LoadTopic, Client{}, 0)
 	spec.Readers = readers
-	levels, rates := [2]string{loadgen.ReadCommitted, loadgen.ReadUncommitted}, map[string][]float64{}
+	levels := [2]string{loadgen.ReadCommitted, loadgen.ReadUncommitted}
+	rates := map[string][]float64{}
 	for pass, spent := 0, time.Duration(0); spent < 2*s.Reread || pass%2 == 0; pass++ {
 		spec.Isolation = levels[pass/2%2]
 		res, err := t.start(ctx, "read with "+spec.Isolation, spec).Wait()

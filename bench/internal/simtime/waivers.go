@@ -34,7 +34,8 @@ func beyond(old, list []gate.Waiver) []gate.Waiver {
 	for i := range list {
 		at := slices.IndexFunc(old, func(o gate.Waiver) bool { return o.Metric == list[i].Metric })
 		if at >= 0 && (!strings.HasPrefix(list[i].Metric, waitPrefix) || list[i].Reason == old[at].Reason) {
-			list[i].Share, list[i].Value = max(0, list[i].Share-old[at].Share), max(0, list[i].Value-old[at].Value)
+			list[i].Share = max(0, list[i].Share-old[at].Share)
+			list[i].Value = max(0, list[i].Value-old[at].Value)
 		}
 	}
 	return list
@@ -63,7 +64,8 @@ func waive(row *gate.Row, m *metric, waivers []gate.Waiver, grown map[string]flo
 			continue
 		}
 		if amount > 0 {
-			allowed, reason = allowed+amount, fmt.Sprintf("until %s: %s", w.Expires.Format(time.DateOnly), w.Reason)
+			allowed += amount
+			reason = fmt.Sprintf("until %s: %s", w.Expires.Format(time.DateOnly), w.Reason)
 		}
 	}
 	worse := *row.Head - *row.Base

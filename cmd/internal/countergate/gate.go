@@ -99,7 +99,8 @@ func (c *Config) nameFunctions(ctx context.Context, report *gate.Report) {
 	worst := slices.MaxFunc(failed, func(a, b gate.Row) int { return cmp.Compare(factor(a), factor(b)) })
 	var stderr strings.Builder
 	cmd := exec.CommandContext(ctx, exe, "replay")
-	cmd.Env, cmd.Stderr = append(os.Environ(), "GODEBUG=", "DYNO_REPLAY_EXPLAIN="+worst.Name), &stderr
+	cmd.Env = append(os.Environ(), "GODEBUG=", "DYNO_REPLAY_EXPLAIN="+worst.Name)
+	cmd.Stderr = &stderr
 	if cmd.Run() == nil && stderr.Len() > 0 { // the verdict does not depend on this replay
 		report.Text += "; in " + worst.Name + ", " + strings.TrimSpace(stderr.String())
 	}

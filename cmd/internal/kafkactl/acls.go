@@ -22,7 +22,8 @@ type ACLs struct {
 
 // Check returns a usage error if the selection is invalid for the action, which is add, list or remove.
 func (s *ACLs) Check(action string) error {
-	names, role := slices.Concat(s.Topics, s.Groups, s.TransactionalIDs), s.Producer || s.Consumer
+	names := slices.Concat(s.Topics, s.Groups, s.TransactionalIDs)
+	role := s.Producer || s.Consumer
 	notIP := func(host string) bool { _, err := netip.ParseAddr(host); return err != nil && host != "*" }
 	conflictsWithRole := len(s.Operations) > 0 || s.Deny || s.Cluster
 	groupMismatch := s.Consumer != (len(s.Groups) > 0)

@@ -90,7 +90,8 @@ func (c *Client) describe(ctx context.Context, name string) (*groupDetail, error
 	d := &groupDetail{Members: []member{}, Partitions: []lagInfo{}}
 	modern, err := c.admin().DescribeConsumerGroups(ctx, name)
 	if g, ok := modern[name]; ok && g.Err == nil {
-		d.groupInfo, d.Assignor = groupInfo{name, "consumer", g.State, g.Coordinator.NodeID}, g.AssignorName
+		d.groupInfo = groupInfo{name, "consumer", g.State, g.Coordinator.NodeID}
+		d.Assignor = g.AssignorName
 		for _, m := range g.Members {
 			d.Members = append(d.Members, member{m.MemberID, m.InstanceID, m.ClientID, m.ClientHost, m.Assignment})
 		}

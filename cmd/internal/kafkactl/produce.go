@@ -97,7 +97,8 @@ func (c *Client) newProducer(ctx context.Context, topic string, partition int32)
 	defer cancel()
 	opts, partitions := slices.Clone(c.Kafka.Opts()), []int32(nil)
 	if partition >= 0 {
-		opts, partitions = append(opts, kgo.RecordPartitioner(kgo.ManualPartitioner())), []int32{partition}
+		opts = append(opts, kgo.RecordPartitioner(kgo.ManualPartitioner()))
+		partitions = []int32{partition}
 	}
 	if _, err := c.selectPartitions(ctx, []string{topic}, partitions); err != nil {
 		return nil, 0, err

@@ -50,7 +50,8 @@ func (c *Client) ListTopics(ctx context.Context, internal bool) error {
 	topics := []topicInfo{}
 	for _, t := range all.Sorted() {
 		if internal || !t.IsInternal {
-			topics, err = append(topics, summarize(t)), errors.Join(err, failure("topic", t.Topic, t.Err))
+			topics = append(topics, summarize(t))
+			err = errors.Join(err, failure("topic", t.Topic, t.Err))
 		}
 	}
 	return errors.Join(err, c.print(topics, func(t *table) {

@@ -44,7 +44,8 @@ func (s secrets) create() (password string, err error) {
 		return textfile.Secret(s.path(passwordFile))
 	}
 	until := time.Now().AddDate(validYears, 0, 0)
-	ca, peerCA := tlsconn.NewAuthority("dyno up", until), tlsconn.NewAuthority("dyno up, nodes only", until)
+	ca := tlsconn.NewAuthority("dyno up", until)
+	peerCA := tlsconn.NewAuthority("dyno up, nodes only", until)
 	password = rand.Text()
 	err = errors.Join(os.MkdirAll(string(s), 0o700),
 		ca.Write(s.path("ca")), ca.Issue(pkix.Name{CommonName: "localhost"}, until).Write(s.path("server")),

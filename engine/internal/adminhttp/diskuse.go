@@ -56,7 +56,8 @@ func (m *diskMeter) use(now diskSample) *admin.DiskUse {
 	}
 	saturated := now.Saturated - old.Saturated
 	out.OpsPerSecond = int64(float64(ops) / seconds)
-	out.SaturatedPercent, out.Bottleneck = min(int(100*saturated.Seconds()/seconds), 100), saturated >= bottleneckMin
+	out.SaturatedPercent = min(int(100*saturated.Seconds()/seconds), 100)
+	out.Bottleneck = saturated >= bottleneckMin
 	return out
 }
 

@@ -51,7 +51,8 @@ func (b *Backend) checkReassignment(r *kafka.Reassignment) (m metadata.Partition
 	case r.Nodes != nil && len(r.Nodes) == 0:
 		return m, fmt.Errorf("%w: no replicas", kafka.ErrInvalidReplicas)
 	case r.Nodes != nil:
-		minSites, before := metastore.SitesToSpan(b.Meta.Configs(), t), metastore.NodesOf(&t.Partitions[r.Partition])
+		minSites := metastore.SitesToSpan(b.Meta.Configs(), t)
+		before := metastore.NodesOf(&t.Partitions[r.Partition])
 		if err := metastore.CheckSites(img, t.Name, minSites, r.Nodes, before); err != nil {
 			return m, fmt.Errorf("%w: %w", kafka.ErrInvalidReplicas, err)
 		}

@@ -64,7 +64,8 @@ func (r *Rebalancer) LocalSizes() admin.Sizes {
 	s := admin.Sizes{Free: r.Dir.Free(), ProducerPercent: r.Replicas.ProducerStats().Percent(),
 		TopicProducerPercents: r.Replicas.ProducerUse()}
 	for _, t := range r.Meta.Image().Topics() {
-		list, starts := make([]int64, len(t.Partitions)), make([]ids.Offset, len(t.Partitions))
+		list := make([]int64, len(t.Partitions))
+		starts := make([]ids.Offset, len(t.Partitions))
 		for p := range list {
 			if local := r.Replicas.Directory.ByID(t.ID, ids.Partition(p)); local != nil {
 				list[p], starts[p] = local.Bytes(), local.DecidedStart()

@@ -160,7 +160,8 @@ func (l *layout) topicsLeftOn(node ids.NodeID, moves []placement.Move) string {
 // to the consumer offsets topic once the cluster has enough nodes. That topic never grows to exactly two replicas,
 // because both would then have to be up.
 func (l *layout) balance() []placement.Move {
-	view, parts := placement.View{Nodes: slices.Clone(l.view.Nodes)}, slices.Clone(l.parts)
+	view := placement.View{Nodes: slices.Clone(l.view.Nodes)}
+	parts := slices.Clone(l.parts)
 	placeholders, staying := 0, 0 // placeholders have the ids -1, -2 and so on
 	for _, n := range view.Nodes {
 		if !n.Fenced && !n.Leaves {

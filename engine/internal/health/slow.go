@@ -68,7 +68,8 @@ type linkMeter struct {
 }
 
 func (m *linkMeter) record(roundTrip time.Duration) {
-	m.least, m.best = min(cmp.Or(m.least, roundTrip), roundTrip), min(cmp.Or(m.best, roundTrip), roundTrip)
+	m.least = min(cmp.Or(m.least, roundTrip), roundTrip)
+	m.best = min(cmp.Or(m.best, roundTrip), roundTrip)
 }
 
 // comparison holds a latency and its reference. Both are 0 if nothing could be compared.
@@ -136,7 +137,8 @@ func (v *View) measure(local *Local, now time.Time) {
 		rise = 0
 	}
 	for _, n := range v.list() {
-		m, bytes := &n.meter, n.sent.Swap(0)
+		m := &n.meter
+		bytes := n.sent.Swap(0)
 		m.last = cmp.Or(m.least, m.last)
 		m.least = 0
 		m.usual = min(max(m.usual+rise, m.best), m.last)
@@ -147,7 +149,8 @@ func (v *View) measure(local *Local, now time.Time) {
 		direct := n.link.works && n.via.Load() == 0
 		queued := m.busy && direct && m.echoed < m.sentUntil
 		m.busy = bytes > 0 || queued
-		sent, received = sent+bytes, received+n.received.Swap(0)
+		sent += bytes
+		received += n.received.Swap(0)
 		current = max(current, n.sentCurrent.Swap(0))
 		n.roundTrip.Store(int64(m.last))
 		if n.link.works && n.reports() && m.last > 0 {

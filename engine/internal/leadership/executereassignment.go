@@ -272,7 +272,8 @@ func (m reassigner) advanceMetadata(ctx context.Context, v *groupView) (moving b
 	if o.Next().Done && len(m.Meta.Image().Cluster.Leaving) == 0 {
 		return false, nil
 	}
-	o.nodeOf, o.Barred = m.Meta.Group.NodeOf, barredFromLeading(m.Health, m.Meta.Image().Cluster.Replicas)
+	o.nodeOf = m.Meta.Group.NodeOf
+	o.Barred = barredFromLeading(m.Health, m.Meta.Image().Cluster.Replicas)
 	m.watch.observe(m.Log, time.Now(), &o)
 	if err := m.Meta.CatchUp(ctx); err != nil { // do not act on a stale list of members
 		return true, err

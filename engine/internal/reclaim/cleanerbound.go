@@ -78,7 +78,8 @@ func (c *Cleaner) keepWithinBound(r *hosting.Replica, needed int64, now *partiti
 		return
 	}
 	free := max((1-recentOfWAL)*c.space.walShare*float64(r.HotBytes()), float64(c.space.least))
-	tolerated, garbage := dirtyShare*max(ratio/(1-ratio), 1)*float64(needed)+free, float64(r.Garbage())
+	tolerated := dirtyShare*max(ratio/(1-ratio), 1)*float64(needed) + free
+	garbage := float64(r.Garbage())
 	uncleaned := tolerated - min(garbage, garbageOfDirty*tolerated)
 	now.UncleanedBytesMax = min(now.UncleanedBytesMax, max(int64(uncleaned), 1))
 	if garbage > garbageOfDirty*tolerated { // some pieces have at least the mean share of garbage

@@ -178,7 +178,8 @@ func (p *pacer) spend(ctx context.Context, bytes int) error {
 	const creditSeconds = 0.05
 	for added := float64(bytes); ; added = 0 {
 		rate := p.rate()
-		p.owed, p.at = max(p.owed-rate*time.Since(p.at).Seconds(), -rate*creditSeconds)+added, time.Now()
+		p.owed = max(p.owed-rate*time.Since(p.at).Seconds(), -rate*creditSeconds) + added
+		p.at = time.Now()
 		if p.owed <= 0 {
 			return ctx.Err()
 		}

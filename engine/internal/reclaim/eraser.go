@@ -260,7 +260,8 @@ func (e *Eraser) erase(ctx context.Context) (err error) {
 				more, err = shared.Erase(sealed, segments)
 				return !more || !maps.Equal(before, segments), err
 			})
-			failure, more = errors.Join(failure, cmp.Or(err, ctx.Err())), more && err == nil && ctx.Err() == nil
+			failure = errors.Join(failure, cmp.Or(err, ctx.Err()))
+			more = more && err == nil && ctx.Err() == nil
 		}
 		e.ledger.Segments = segments
 	}

@@ -102,6 +102,7 @@ func (r *Repairer) repairMetadata(ctx context.Context, j *job, t *target) (err e
 	if a != nil || err != nil {
 		return err
 	}
-	j.rebuild, j.left = nil, []flaw{{span: span{j.startAfter + 1, ids.LogIndex(info.Last) + 2}}}
+	j.rebuild = nil
+	j.left = []flaw{{span: span{j.startAfter + 1, ids.LogIndex(info.Last) + 2}}}
 	return r.repairMetadata(ctx, j, t) // entries after the snapshot may be damaged too
 }

@@ -144,7 +144,8 @@ func (r *ageRun) newCluster() (*cluster, error) {
 			cfg.WAL.TailBytes = 1
 		}
 		// The scrub's work follows the stored data, so it levels off only in the kinds that keep no records.
-		cfg.Scrub.Every, cfg.Scrub.Off = time.Minute, r.cfg.Kind != aging.Steady && r.cfg.Kind != aging.Visiting
+		cfg.Scrub.Every = time.Minute
+		cfg.Scrub.Off = r.cfg.Kind != aging.Steady && r.cfg.Kind != aging.Visiting
 	}
 	return c, nil
 }

@@ -150,7 +150,8 @@ func (v *damager) damageBatch(p position, value string) (damaged *node) {
 		at := start + v.rng.IntN(end-start)
 		what, damage := "flipped batch", overwrite(name, at, []byte{b[at] ^ 1<<v.rng.IntN(8)})
 		if path.Ext(name) == ".wal" && v.rng.IntN(2) == 0 {
-			what, damage = "zeroed entry", overwrite(name, start-recordHeader, make([]byte, recordHeader+end-start))
+			what = "zeroed entry"
+			damage = overwrite(name, start-recordHeader, make([]byte, recordHeader+end-start))
 		}
 		if v.apply(n, what, name, damage) {
 			damaged = n
@@ -163,7 +164,8 @@ func (v *damager) damageBatch(p position, value string) (damaged *node) {
 // record's value and the record's offset. It returns zeros if there is no such batch.
 func findBatch(b []byte, at int, offset int64) (start, end int, base int64) {
 	for start = at - 61; start >= 0; start-- {
-		base, end = int64(binary.BigEndian.Uint64(b[start:])), start+12+int(binary.BigEndian.Uint32(b[start+8:]))
+		base = int64(binary.BigEndian.Uint64(b[start:]))
+		end = start + 12 + int(binary.BigEndian.Uint32(b[start+8:]))
 		last := base + int64(binary.BigEndian.Uint32(b[start+23:]))
 		// Without the record count, the bytes of a small producer id could pass for the start of a batch.
 		isHeader := b[start+16] == 2 && int64(binary.BigEndian.Uint32(b[start+57:])) == last-base+1

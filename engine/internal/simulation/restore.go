@@ -120,15 +120,16 @@ func (r *run) takeBackups(ctx context.Context) {
 
 func (r *run) backUp(ctx context.Context) (err error) {
 	r.facts.mu.Lock()
-	c, rewinds := &completedBackup{acked: maps.Clone(r.facts.acked), offsets: map[string]map[part]int64{}},
-		r.facts.rewinds
+	c := &completedBackup{acked: maps.Clone(r.facts.acked), offsets: map[string]map[part]int64{}}
+	rewinds := r.facts.rewinds
 	r.facts.mu.Unlock()
 	for _, g := range groups {
 		c.offsets[g], _ = r.facts.committed(g)
 	}
 	topics := []string{"a", "b"}
 	if r.history != nil {
-		topics, c.stable = append(topics, ledgerTopic, copyTopic, compactedTopic, expiringTopic), r.history.stableEnds()
+		topics = append(topics, ledgerTopic, copyTopic, compactedTopic, expiringTopic)
+		c.stable = r.history.stableEnds()
 	}
 	c.Manifest, _, err = backup.Backup(ctx, r.store,
 		backup.Source{Client: r.clientOptions(r.newHost()), Topics: topics, ObjectBytes: 32 << 10})

@@ -46,7 +46,8 @@ type lane struct {
 
 func newLane(t *Transport, p *peer, kind transport.Lane) *lane {
 	l := &lane{t: t, peer: p, kind: kind}
-	l.size, l.wake = memory.NewQueue(&t.queuePool, t.cfg.QueueBytesMax), make(chan struct{}, 1)
+	l.size = memory.NewQueue(&t.queuePool, t.cfg.QueueBytesMax)
+	l.wake = make(chan struct{}, 1)
 	l.w.retries = backoff{min: t.cfg.ReconnectMin, max: t.cfg.ReconnectMax}
 	return l
 }

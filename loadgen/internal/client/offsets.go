@@ -61,7 +61,8 @@ func (t *Topics) listOffsets(ctx context.Context, which int64, list []int64, ask
 		if len(req.Topics) == 0 || req.Topics[len(req.Topics)-1].Topic != name {
 			req.Topics = append(req.Topics, kmsg.NewListOffsetsRequestTopic())
 		}
-		topic, p := &req.Topics[len(req.Topics)-1], kmsg.NewListOffsetsRequestTopicPartition()
+		topic := &req.Topics[len(req.Topics)-1]
+		p := kmsg.NewListOffsetsRequestTopicPartition()
 		p.Partition, p.Timestamp = partition, which
 		topic.Topic, topic.Partitions = name, append(topic.Partitions, p)
 	}

@@ -241,7 +241,8 @@ func describePage(ctx context.Context, to kmsg.Requestor, page []Topic, cluster 
 	for i := range page {
 		topic := kmsg.NewMetadataRequestTopic()
 		topic.Topic, position[page[i].Name] = &page[i].Name, i
-		req.Topics, states = append(req.Topics, topic), append(states, State{err: kerr.UnknownTopicOrPartition})
+		req.Topics = append(req.Topics, topic)
+		states = append(states, State{err: kerr.UnknownTopicOrPartition})
 	}
 	resp, err := req.RequestWith(ctx, to)
 	if err != nil {

@@ -301,7 +301,8 @@ func (m *groupMember) commit(ctx context.Context, cl *kgo.Client, partitions map
 // assigned ends a pause.
 func (m *groupMember) assigned(context.Context, *kgo.Client, map[string][]int32) {
 	m.report.Do(func() { m.joined <- nil })
-	since, now := m.revoked.Swap(0), m.opts.Now()
+	since := m.revoked.Swap(0)
+	now := m.opts.Now()
 	if since == 0 {
 		return
 	}

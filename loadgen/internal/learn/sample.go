@@ -151,7 +151,8 @@ func (m *sampler) glance(ctx context.Context, t *tally, bytes int64) error {
 		if i == 0 && m.total() > topicSampleMin { // the size of the records is unknown
 			p.length = min(p.length, 8)
 		}
-		p.at, p.weight = from+m.rng.Int64N(to-from-p.length+1), float64(to-from)/float64(p.length)
+		p.at = from + m.rng.Int64N(to-from-p.length+1)
+		p.weight = float64(to-from) / float64(p.length)
 		if err := m.run(ctx, t, []*probe{p}); err != nil {
 			return err
 		}
@@ -206,7 +207,8 @@ func (m *sampler) survey(ctx context.Context, t *tally) error {
 		for range min(max(int(left/cost/8), 1), probesAtOnce, len(order)) {
 			from, to := int64(float64(order[0])*total/n), int64(float64(order[0]+1)*total/n)
 			p := &probe{length: min(int64(length), to-from)}
-			p.at, p.weight = from+m.rng.Int64N(to-from-p.length+1), float64(to-from)/float64(p.length)
+			p.at = from + m.rng.Int64N(to-from-p.length+1)
+			p.weight = float64(to-from) / float64(p.length)
 			wave, order = append(wave, p), order[1:]
 		}
 		if err := m.run(ctx, t, wave); err != nil {

@@ -221,7 +221,8 @@ func (s *source) listPage(ctx context.Context, ask []*partition, millis int64, a
 			topics[p.topic.wireName] = p.topic
 			req.Topics = append(req.Topics, kmsg.ListOffsetsRequestTopic{Topic: p.topic.wireName})
 		}
-		t, item := &req.Topics[len(req.Topics)-1], kmsg.NewListOffsetsRequestTopicPartition()
+		t := &req.Topics[len(req.Topics)-1]
+		item := kmsg.NewListOffsetsRequestTopicPartition()
 		item.Partition, item.Timestamp = p.number, millis
 		t.Partitions = append(t.Partitions, item)
 	}

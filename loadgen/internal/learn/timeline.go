@@ -193,7 +193,8 @@ func (l *timeline) start(ctx context.Context, found position, since int64) (posi
 // low, so that a block of old records does not pass for the time before the period.
 func (l *timeline) reached(ctx context.Context, first, low, offset, since int64) (millis int64, ok bool) {
 	// The places are irregular, because wrong timestamps can recur at a regular distance.
-	rng, stride := rand.New(rand.NewPCG(uint64(offset), 0)), max(min(offset-low, l.p.end-offset)/32, 1)
+	rng := rand.New(rand.NewPCG(uint64(offset), 0))
+	stride := max(min(offset-low, l.p.end-offset)/32, 1)
 	places := []int64{offset + 2*stride + rng.Int64N(stride), offset + stride + rng.Int64N(stride), offset}
 	for i := range int64(7) {
 		place := offset - (i+1)*stride

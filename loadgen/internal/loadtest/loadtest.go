@@ -120,7 +120,8 @@ func Ends(c *kfake.Cluster, end func(partition int32) int64) {
 		if req.Topics[0].Partitions[0].Timestamp != -1 { // the request does not ask for the end offset
 			return nil, nil, false
 		}
-		resp, topic := req.ResponseKind().(*kmsg.ListOffsetsResponse), kmsg.NewListOffsetsResponseTopic()
+		resp := req.ResponseKind().(*kmsg.ListOffsetsResponse)
+		topic := kmsg.NewListOffsetsResponseTopic()
 		topic.Topic = req.Topics[0].Topic
 		for _, asked := range req.Topics[0].Partitions {
 			p := kmsg.NewListOffsetsResponseTopicPartition()

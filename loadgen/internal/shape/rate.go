@@ -91,7 +91,8 @@ func ParseCurve(text string) (*Curve, error) {
 		c.Rates = append(c.Rates, rate)
 	}
 	if timed && c.Times[0] > 0 {
-		c.Times, c.Rates = append([]time.Duration{0}, c.Times...), append([]float64{c.Rates[0]}, c.Rates...)
+		c.Times = append([]time.Duration{0}, c.Times...)
+		c.Rates = append([]float64{c.Rates[0]}, c.Rates...)
 	}
 	if timed && c.Length() == 0 {
 		return nil, errors.New("all points are at 0s: give a later point")

@@ -148,7 +148,8 @@ func (c *caller) consumerHeartbeat(group, member string, epoch int32) response {
 }
 
 func (c *caller) newJoinRequest(group string) *kmsg.JoinGroupRequest {
-	req, subscription := kmsg.NewPtrJoinGroupRequest(), kmsg.ConsumerMemberMetadata{Topics: []string{c.topic.name}}
+	req := kmsg.NewPtrJoinGroupRequest()
+	subscription := kmsg.ConsumerMemberMetadata{Topics: []string{c.topic.name}}
 	req.Group, req.ProtocolType = group, "consumer"
 	req.SessionTimeoutMillis, req.RebalanceTimeoutMillis = 10_000, 10_000
 	req.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: subscription.AppendTo(nil)}}
@@ -236,7 +237,8 @@ func (c *caller) transactionCalls() []call {
 		{"txn-offset-commit", func(string) response {
 			return request(c, kmsg.NewPtrTxnOffsetCommitRequest(), func(req *kmsg.TxnOffsetCommitRequest) {
 				req.TransactionalID, req.ProducerID, req.ProducerEpoch = identity()
-				req.Group, req.Topics = id, []kmsg.TxnOffsetCommitRequestTopic{{Topic: c.topic.name,
+				req.Group = id
+				req.Topics = []kmsg.TxnOffsetCommitRequestTopic{{Topic: c.topic.name,
 					Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Partition: partition, LeaderEpoch: -1}}}}
 			})
 		}},

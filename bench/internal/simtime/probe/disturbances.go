@@ -84,7 +84,8 @@ func (d *disturbed) replaceDeadNode() {
 // moveLeaders elects other leaders again and again: for the light producer, and in each third turn for the
 // coordinators.
 func (d *disturbed) moveLeaders() {
-	c, elected := d.newCaller(d.light), d.newCoarseSeries("elect-leaders", wire.Irregular, wire.Mean)
+	c := d.newCaller(d.light)
+	elected := d.newCoarseSeries("elect-leaders", wire.Irregular, wire.Mean)
 	elected.slack = 20 * ms
 	for turn := range int32(12) {
 		var moves kadm.AlterPartitionAssignmentsReq
@@ -232,7 +233,8 @@ func (r *run) sendFetches(t topic, offset int64) net.Conn {
 
 // lagBehind lets a follower miss thousands of small batches that the leader still has in its cache.
 func (d *disturbed) lagBehind() {
-	n, cl := d.nodes[2], d.newClient(append(slices.Clone(pipelining), kgo.ProducerBatchMaxBytes(1<<10))...)
+	n := d.nodes[2]
+	cl := d.newClient(append(slices.Clone(pipelining), kgo.ProducerBatchMaxBytes(1<<10))...)
 	must(n.stop())
 	d.stream("stream", cl, topic{name: d.topic.name, leaders: []int32{1}}, 8000, 600)
 	d.stageWithSlack("catch-up", 3*time.Second, 2*time.Second, func() error {

@@ -69,7 +69,8 @@ func (c *caller) abortAsNewProducer(id string) {
 
 // joinAtOnce measures the first rebalance of a classic group whose members send nothing else.
 func (g *grown) joinAtOnce(members int) {
-	name, requests := fmt.Sprint("join-of-", members), make([]*kmsg.JoinGroupRequest, members)
+	name := fmt.Sprint("join-of-", members)
+	requests := make([]*kmsg.JoinGroupRequest, members)
 	clients := make([]*kgo.Client, members)
 	for i := range members { // the group waits for each member that has an id
 		requests[i], clients[i] = g.newJoinRequest(name), g.newClient()

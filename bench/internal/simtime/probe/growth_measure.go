@@ -51,7 +51,8 @@ func (r *run) playGrowth(row growth) {
 	}
 	g.classicMember = g.joinClassicGroup()
 	g.listPartitions()
-	consumer, silent := g.startConsumer(), r.newClient(kgo.ConnIdleTimeout(scenarioMax)).SeedBrokers()[0]
+	consumer := g.startConsumer()
+	silent := r.newClient(kgo.ConnIdleTimeout(scenarioMax)).SeedBrokers()[0]
 	ping := func() error { return reply(silent.RetriableRequest(g.ctx, newVersionsRequest())).failure() }
 	must(errors.Join(ping(), g.commitOffset(mixedName).failure(), g.beginOnAll(""), g.commit("")))
 	r.awaitLeaders() // of the coordinators

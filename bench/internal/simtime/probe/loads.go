@@ -48,7 +48,8 @@ func (l *mixedLoad) overload() {
 	for _, n := range l.nodes {
 		n.setDiskRate(4 * limitedRate)
 	}
-	beside, flood := l.newCoarseSeries("beside", wire.Irregular, wire.Mean), l.newCoarseSeries("flood", wire.Irregular,
+	beside := l.newCoarseSeries("beside", wire.Irregular, wire.Mean)
+	flood := l.newCoarseSeries("flood", wire.Irregular,
 		wire.Mean)
 	beside.slack = 10 * ms
 	for range 16 {
@@ -101,7 +102,8 @@ func (l *mixedLoad) throttle() {
 	quotas[0].Ops[0].Value, quotas[0].Ops[1].Value = 100e3, 100e3
 	reply(kadm.NewClient(l.admin).AlterClientQuotas(context.Background(), quotas)).must()
 	t, id := l.createTopic("throttled", []int32{1}), kgo.ClientID("throttled")
-	beside, light := l.newCoarseSeries("beside", wire.Steady, wire.Mean, wire.P50), l.newClient()
+	beside := l.newCoarseSeries("beside", wire.Steady, wire.Mean, wire.P50)
+	light := l.newClient()
 	must(produce(light, l.topic.record(0, smallBytes))())
 	l.repeat(100*ms, func(int) { beside.measure(produce(light, l.topic.record(0, smallBytes))) })
 	bursty := l.newClient(id, kgo.ProducerBatchMaxBytes(2*largeBytes))
@@ -119,7 +121,8 @@ func (l *mixedLoad) throttle() {
 
 // crossSites measures what depends on the number of round trips between distant nodes.
 func (l *mixedLoad) crossSites() {
-	t, cl := l.createTopic("sites", []int32{1}, "min.insync.sites", "2"), l.newClient()
+	t := l.createTopic("sites", []int32{1}, "min.insync.sites", "2")
+	cl := l.newClient()
 	c, transactional := l.newCaller(t), l.newClient(kgo.TransactionalID(mixedName))
 	l.measureCalls("calls", []call{
 		{"produce", func(string) response { return response{err: produce(cl, t.record(0, smallBytes))()} }},
@@ -208,8 +211,10 @@ func (l *mixedLoad) varyClients() {
 		{"large-gzip", 4, 200 << 10, large(wire.Gzip)}, {"large-snappy", 20, 200 << 10, large(wire.Snappy)},
 		{"large-lz4", 20, 200 << 10, large(wire.LZ4)}, {"large-zstd", 20, 200 << 10, large(wire.Zstd)},
 	} {
-		t, opts := l.createTopic(v.name, []int32{1}), append([]kgo.Opt{kgo.FetchMaxWait(100 * ms)}, v.opts...)
-		cl, live := l.newClient(opts...), l.newClient(append(opts, kgo.ConsumeTopics(t.name))...)
+		t := l.createTopic(v.name, []int32{1})
+		opts := append([]kgo.Opt{kgo.FetchMaxWait(100 * ms)}, v.opts...)
+		cl := l.newClient(opts...)
+		live := l.newClient(append(opts, kgo.ConsumeTopics(t.name))...)
 		value := bytes.Repeat(l.values[0], v.bytes/recordBytes)
 		deliver := func(count int, pause time.Duration) func() error {
 			return func() error {
@@ -242,7 +247,8 @@ func (l *mixedLoad) join(group string, opts ...kgo.Opt) *member {
 	m := &member{}
 	change := func(sign int) func(context.Context, *kgo.Client, map[string][]int32) {
 		return func(_ context.Context, _ *kgo.Client, p map[string][]int32) {
-			m.partitions, m.lost = m.partitions+sign*len(p[mixedName]), m.lost+max(0, -sign)*len(p[mixedName])
+			m.partitions += sign * len(p[mixedName])
+			m.lost += max(0, -sign) * len(p[mixedName])
 		}
 	}
 	m.Client = l.newClient(append(opts, kgo.ConsumerGroup(group), kgo.ConsumeTopics(mixedName),

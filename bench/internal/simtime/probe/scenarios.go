@@ -82,7 +82,8 @@ var expiring = []string{"segment.bytes", "1048576", "retention.bytes", "2097152"
 
 func pastBudget(r *run) {
 	r.startCluster(tightWAL)
-	small, large := r.createTopic("small", spread(2)), r.createTopic("large", spread(1), expiring...)
+	small := r.createTopic("small", spread(2))
+	large := r.createTopic("large", spread(1), expiring...)
 	s := r.newSeries("produce", acknowledged, allStatistics)
 	r.offer(s, small, 250, 2<<10)
 	r.offer(s, large, 125, largeBytes)
@@ -136,7 +137,8 @@ func limitedDisk(r *run) {
 func bulk(r *run) {
 	r.startCluster(roomyWAL)
 	t := r.createTopic("bulk", []int32{1})
-	s, cl := r.newSeries("flush", 2*acknowledged, fewStatistics), r.newClient(kgo.ProducerBatchMaxBytes(largeBytes))
+	s := r.newSeries("flush", 2*acknowledged, fewStatistics)
+	cl := r.newClient(kgo.ProducerBatchMaxBytes(largeBytes))
 	r.repeat(2*ms, func(int) {
 		var records []*kgo.Record
 		for n := range 10 { // each record needs its own request, and five requests may be in flight

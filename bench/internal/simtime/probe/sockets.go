@@ -98,7 +98,8 @@ func startRealNodes(ports map[int]string) (broker string) {
 		c := engine.Config{DataDir: "data", FS: vfs.NewMem(1), WAL: tinyWAL, Log: slog.New(slog.DiscardHandler),
 			KafkaAddr: reserve("clients"), RaftAddr: reserve("peers"), AdminAddr: reserve("operators")}
 		must(engine.Format(c.FS, c.DataDir, "sockets", id+1))
-		configs, peers = append(configs, c), append(peers, engine.Peer{Node: id + 1, Raft: c.RaftAddr})
+		configs = append(configs, c)
+		peers = append(peers, engine.Peer{Node: id + 1, Raft: c.RaftAddr})
 	}
 	for _, l := range reserved {
 		must(l.Close())

@@ -117,8 +117,8 @@ func (l *mixedLoad) readWithLeases() {
 	c := l.newCaller(l.topic)
 	c.commitOffset(mixedName).must()
 	l.awaitLeaders()
-	ends, offsets := l.newCoarseSeries("list-offsets", wire.Steady, wire.Mean, wire.P50),
-		l.newCoarseSeries("offset-fetch", wire.Steady, wire.Mean, wire.P50)
+	ends := l.newCoarseSeries("list-offsets", wire.Steady, wire.Mean, wire.P50)
+	offsets := l.newCoarseSeries("offset-fetch", wire.Steady, wire.Mean, wire.P50)
 	l.repeat(20*ms, func(int) {
 		ends.measure(func() error { return reply(c.adm.ListEndOffsets(c.ctx, l.topic.name)).failure() })
 		offsets.measure(func() error { return reply(c.adm.FetchOffsets(c.ctx, mixedName)).failure() })

@@ -77,7 +77,8 @@ func readPackage(blob []byte) []function {
 		functions[i].statements = make([]uint32, blocks)
 		relative, inRepository := strings.CutPrefix(file, "dyno/")
 		for block := range blocks {
-			from, to := wire.Position{Line: v.next(), Column: v.next()}, wire.Position{Line: v.next(), Column: v.next()}
+			from := wire.Position{Line: v.next(), Column: v.next()}
+			to := wire.Position{Line: v.next(), Column: v.next()}
 			if inRepository {
 				functions[i].blocks = append(functions[i].blocks, wire.Block{File: relative, From: from, To: to})
 			}
