@@ -17,10 +17,11 @@ var parts = []part{
 		only:      "default-producer,end-to-end,cold-backlog,four-consumers,low-rate",
 		fullFlags: []string{"--duration", "30s"},
 		setting: "Three brokers on a fast disk, without retention. Each run lasts 30 s, and starts once dyno's WAL " +
-			"of 512 MiB is full."},
+			"of 512 MiB is full. Kafka's producer benchmark had 1.9 times Kafka's rate on a slower machine and an " +
+			"earlier commit."},
 	{name: "retention", experiment: "sustained", only: "producers,restart/4GB", minutes: 10,
 		setting: "Three brokers with retention and segments of 4 MiB, each of which Kafka syncs when it is full. " +
-			"Other loads with retention had 1.1 to 1.55 times Kafka's rate on earlier commits."},
+			"On earlier commits, this load and others with retention had 1.0 to 1.55 times Kafka's rate."},
 	{name: "floor", experiment: "floor", only: "light,half,full", minutes: 8,
 		fullFlags: []string{"--repetitions", "6"},
 		setting:   "The floor is the simplest program that syncs three copies of each batch."},
@@ -42,6 +43,7 @@ const (
 const (
 	rateMeasure    = "throughput"
 	writtenMeasure = "write_amplification" // bytes written per byte and replica
+	busyMeasure    = "cpu_busy"            // the busy share of all cores
 )
 
 // rival is the system that a figure compares dyno with.
@@ -116,7 +118,7 @@ var figures = []figure{
 		"cold-1/dyno-unsorted-1-in-10", "cold-1/kafka-1-in-10")),
 
 	headline(besideKafka("faults", "a leader is killed: outage", "faults", "kill", "outage")),
-	besideKafka("faults", "a leader freezes: outage, with a request timeout of 2 s", "faults", "freeze", "outage"),
+	besideKafka("faults", "a frozen broker resumes: time until it is in sync", "faults", "freeze", "recovery"),
 
 	besideKafka("restart", "a killed broker restarts: time until it is in sync", "faults", "kill", "recovery"),
 	{area: "restart", title: "a lone broker restarts with 4 GB, uncached: time until it serves", part: "retention",

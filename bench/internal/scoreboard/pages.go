@@ -28,6 +28,9 @@ const (
 	columns       = 120
 )
 
+// busyMax is the busy share of the cores above which a latency includes waits for a core.
+const busyMax = 0.8
+
 // readmeClaim matches the figure in the README's first sentence, which is the range of the ratios of figures[0].
 var readmeClaim = regexp.MustCompile(`\*\*[0-9.]+ to [0-9.]+ times `)
 
@@ -136,7 +139,9 @@ func (b *board) resultsPage() string {
 	}
 	return page + paragraph("The other directories here are runs on other commits. The pages of the "+
 		"[experiments](../docs/experiments.md), their [scenarios](../docs/scenarios.md), "+
-		"[disks](../docs/limited-disks.md) and [faults](../docs/faults.md) have their answers and missed targets.")
+		"[disks](../docs/limited-disks.md) and [faults](../docs/faults.md) have their answers and missed targets. "+
+		"Two large losses are among them: the p99 of [a compacted topic](../docs/scenarios.md#compaction) under "+
+		"heavy updates, and the p99 of [a single broker](../docs/compare-clusters.md), which waits for its syncs.")
 }
 
 func (b *board) fullTable() string {
@@ -185,10 +190,16 @@ func (r row) boldIfLost(text string) string {
 	return text
 }
 
-// runs says how often the figure was measured. For a rate, it adds what makes the comparison less fair.
+// runs says how often the figure was measured. For a time or a rate, it adds what makes the comparison less fair.
 func (r row) runs() string {
 	text := fmt.Sprintf("%d in `%s`", len(r.dynoValues), r.part)
-	if r.measure != rateMeasure || r.other == "" {
+	if r.other == "" {
+		return text
+	}
+	if r.unit.Unit == "ns" {
+		return text + busyCores("dyno", r.run.Arm(r.dyno)) + busyCores(string(r.rival), r.run.Arm(r.other))
+	}
+	if r.measure != rateMeasure {
 		return text
 	}
 	text += unsteadyRuns("dyno", r.run.Arm(r.dyno)) + unsteadyRuns(string(r.rival), r.run.Arm(r.other))
@@ -206,6 +217,15 @@ func (r row) copiesWritten() float64 {
 		return 1
 	}
 	return stats.Median(written)
+}
+
+// busyCores returns a warning that starts with a semicolon, or "" if the cores had idle time with a system.
+func busyCores(system string, arm *record.Arm) string {
+	shares := arm.Values(busyMeasure)
+	if len(shares) == 0 || stats.Median(shares) <= busyMax {
+		return ""
+	}
+	return fmt.Sprintf("; the cores were %.0f %% busy with %s", 100*stats.Median(shares), system)
 }
 
 // unsteadyRuns returns a warning that starts with a semicolon, or "" if the rate was steady in all runs of a system.

@@ -168,6 +168,21 @@ func TestRateWithMissingCopiesDoesNotMeetItsTarget(t *testing.T) {
 	}
 }
 
+func TestLatencyOnBusyCoresHasAWarning(t *testing.T) {
+	l := newFakeLab(t)
+	l.change = map[string]func(*record.Run){"everyday": func(r *record.Run) {
+		r.Arm("end-to-end/dyno").Repetitions[0].Values[busyMeasure] = 0.8
+		r.Arm("end-to-end/kafka").Repetitions[0].Values[busyMeasure] = 0.97
+	}}
+	if err := l.m.run(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	const want = "| 1 in `everyday`; the cores were 97 % busy with Kafka |"
+	if page := l.read(resultsPage); strings.Count(page, want) != 1 {
+		t.Errorf("the page must have %q once:\n%s", want, page)
+	}
+}
+
 func TestInterruptedRunResumes(t *testing.T) {
 	l := newFakeLab(t)
 	l.failAt = "disk"
