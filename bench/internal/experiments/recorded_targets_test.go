@@ -2,6 +2,7 @@ package experiments
 
 import (
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -9,7 +10,10 @@ import (
 	"dyno/bench/record"
 )
 
-// A target is never lowered after a run of it has been recorded.
+// unjudgedArm has no targets, because the cores limit its figures. docs/scenarios.md names the targets that it missed.
+const unjudgedArm = "backlog/dyno"
+
+// A target is never lowered after a run of it has been recorded, and is never removed after a run has missed it.
 func TestTargetsAreNeverLowered(t *testing.T) {
 	checked := 0
 	for _, run := range recordedExperiments(t) {
@@ -17,9 +21,15 @@ func TestTargetsAreNeverLowered(t *testing.T) {
 		if checkName(name) != nil {
 			continue
 		}
-		for _, now := range Plan(name, lab.ExperimentConfig{}).Targets {
-			for _, then := range run.Verdict.Targets {
-				if subjectOf(now) != subjectOf(then) {
+		current := Plan(name, lab.ExperimentConfig{BaseDyno: "base"}).Targets
+		for _, then := range run.Verdict.Targets {
+			same := func(now record.Target) bool { return subjectOf(now) == subjectOf(then) }
+			removed := !slices.ContainsFunc(current, same)
+			if removed && then.Result == record.Failed && then.Arm != unjudgedArm {
+				t.Errorf("%s missed %q, which is no target now", run.ID, then.Name)
+			}
+			for _, now := range current {
+				if !same(now) {
 					continue
 				}
 				checked++
