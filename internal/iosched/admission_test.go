@@ -51,6 +51,20 @@ func TestIdleWorkYieldsToAClassThatWaitsForCommits(t *testing.T) {
 	})
 }
 
+// Only a wait for tokens shows that the rate holds work back, and so may raise the rate or blame a stall on it.
+func TestWaitForACommitSaysNothingAboutTheRate(t *testing.T) {
+	for _, inCommit := range []bool{false, true} {
+		s := New(Limits{BytesPerSecond: rate})
+		if inCommit {
+			s.commits.whole = math.MaxInt64
+		}
+		s.noteWait(Consumer, s.now())
+		if s.window.waited == inCommit {
+			t.Errorf("during a commit: %v; the window counts the wait: %v", inCommit, s.window.waited)
+		}
+	}
+}
+
 // Without commits, there is no latency to protect, so a limit that is too low does not slow a consumer.
 func TestQuietDiskIgnoresItsLimit(t *testing.T) {
 	runBed(t, Limits{BytesPerSecond: rate / 2}, &disk{rate: rate}, func(t *testing.T, b *bed) {
