@@ -59,8 +59,8 @@ func TestWaitForACommitSaysNothingAboutTheRate(t *testing.T) {
 			s.commits.whole = math.MaxInt64
 		}
 		s.noteWait(Consumer, s.now())
-		if s.window.waited == inCommit {
-			t.Errorf("during a commit: %v; the window counts the wait: %v", inCommit, s.window.waited)
+		if s.window.waited == inCommit || s.window.wantsProbe == inCommit {
+			t.Errorf("during a commit: %v; the window is %+v", inCommit, s.window)
 		}
 	}
 }
