@@ -13,7 +13,7 @@ import (
 // unjudgedArm has no targets, because the cores limit its figures. docs/scenarios.md names the targets that it missed.
 const unjudgedArm = "backlog/dyno"
 
-// A target is never lowered after a run of it has been recorded, and is never removed after a run has missed it.
+// An experiment never lowers a target after a run of it has been recorded, and never removes a target that was missed.
 func TestTargetsAreNeverLowered(t *testing.T) {
 	checked := 0
 	for _, run := range recordedExperiments(t) {

@@ -17,11 +17,12 @@ var parts = []part{
 		only:      "default-producer,end-to-end,cold-backlog,four-consumers,low-rate",
 		fullFlags: []string{"--duration", "30s"},
 		setting: "Three brokers on a fast disk, without retention. Each run lasts 30 s, and starts once dyno's WAL " +
-			"of 512 MiB is full. Kafka's producer benchmark had 1.9 times Kafka's rate on a slower machine and an " +
-			"earlier commit."},
+			"of 512 MiB is full. On a slower CPU and an earlier commit, dyno had 1.9 times Kafka's rate in " +
+			"Kafka's producer benchmark."},
 	{name: "retention", experiment: "sustained", only: "producers,restart/4GB", minutes: 10,
 		setting: "Three brokers with retention and segments of 4 MiB, each of which Kafka syncs when it is full. " +
-			"On earlier commits, this load and others with retention had 1.0 to 1.55 times Kafka's rate."},
+			"On earlier commits, this load had 0.99 times Kafka's rate, and other loads with retention had " +
+			"1.1 to 1.55."},
 	{name: "floor", experiment: "floor", only: "light,half,full", minutes: 8,
 		fullFlags: []string{"--repetitions", "6"},
 		setting:   "The floor is the simplest program that syncs three copies of each batch."},

@@ -140,8 +140,8 @@ func (b *board) resultsPage() string {
 	return page + paragraph("The other directories here are runs on other commits. The pages of the "+
 		"[experiments](../docs/experiments.md), their [scenarios](../docs/scenarios.md), "+
 		"[disks](../docs/limited-disks.md) and [faults](../docs/faults.md) have their answers and missed targets. "+
-		"Two large losses are among them: the p99 of [a compacted topic](../docs/scenarios.md#compaction) under "+
-		"heavy updates, and the p99 of [a single broker](../docs/compare-clusters.md), which waits for its syncs.")
+		"Under heavy updates, [a compacted topic](../docs/scenarios.md#compaction) misses its p99 target by far. "+
+		"[A single broker](../docs/compare-clusters.md), which waits for its syncs, has a higher p99 than Kafka.")
 }
 
 func (b *board) fullTable() string {
@@ -222,6 +222,9 @@ func (r row) copiesWritten() float64 {
 // busyCores returns a warning that starts with a semicolon, or "" if the cores had idle time with a system.
 func busyCores(system string, arm *record.Arm) string {
 	shares := arm.Values(busyMeasure)
+	if len(shares) == 0 {
+		shares = arm.Values(conclusion.ValueUsed) // the floor's experiment has the share under this name
+	}
 	if len(shares) == 0 || stats.Median(shares) <= busyMax {
 		return ""
 	}

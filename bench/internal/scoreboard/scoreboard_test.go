@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"dyno/bench/internal/conclusion"
 	"dyno/bench/internal/experiments"
 	"dyno/bench/internal/lab"
 	"dyno/bench/record"
@@ -173,13 +174,19 @@ func TestLatencyOnBusyCoresHasAWarning(t *testing.T) {
 	l.change = map[string]func(*record.Run){"everyday": func(r *record.Run) {
 		r.Arm("end-to-end/dyno").Repetitions[0].Values[busyMeasure] = 0.8
 		r.Arm("end-to-end/kafka").Repetitions[0].Values[busyMeasure] = 0.97
+	}, "floor": func(r *record.Run) {
+		r.Arm("half/dyno").Repetitions[0].Values[conclusion.ValueUsed] = 0.89
+		r.Arm("half/floor").Repetitions[0].Values[conclusion.ValueUsed] = 0.7
 	}}
 	if err := l.m.run(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	const want = "| 1 in `everyday`; the cores were 97 % busy with Kafka |"
-	if page := l.read(resultsPage); strings.Count(page, want) != 1 {
-		t.Errorf("the page must have %q once:\n%s", want, page)
+	page := l.read(resultsPage)
+	for _, want := range []string{"| 1 in `everyday`; the cores were 97 % busy with Kafka |",
+		"| 1 in `floor`; the cores were 89 % busy with dyno |"} {
+		if strings.Count(page, want) != 1 {
+			t.Errorf("the page must have %q once:\n%s", want, page)
+		}
 	}
 }
 
