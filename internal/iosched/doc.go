@@ -58,11 +58,17 @@
 // # Other users of the disk
 //
 // Another program can stall the disk however little the node does, and every such stall would lower the limit further.
-// The scheduler suspects that if it holds work back at a twelfth of the disk's best rate, or if stalls last at a third
-// of that rate or of 32 MB/s. After two seconds it makes a trial (neighbor.go): the fair classes get guaranteed shares
-// of twice the delivered rate, and pieces and frames are larger. The trial continues for up to 20 s while the disk
-// delivers half as much again, and not at the cost of the commits. If a trial fails within two seconds, the disk itself
-// has become slower, and the next trial waits for 20 s to 5 minutes.
+// Pauses of the machine have the same effect. The scheduler suspects such a cause in three cases:
+//
+//   - For two seconds, it holds work back at a twelfth of the disk's best rate.
+//   - For two seconds, stalls last at a third of that rate or of 32 MB/s.
+//   - For ten seconds, 15 % of the windows have stalls and a fair class waits, while commits without a backlog
+//     take more than half of the limit. This case needs no best rate, which a restarted node does not know.
+//
+// The scheduler then makes a trial (neighbor.go): the fair classes get guaranteed shares of twice the delivered rate,
+// and pieces and frames are larger. The trial continues for up to 20 s while the disk delivers half as much again, and
+// not at the cost of the commits. If a trial fails within two seconds, the limit is real, and the next trial waits for
+// 20 s to 5 minutes. A trial that runs out of work has not failed: a catch-up often has to wait for the other node.
 //
 // # Evidence
 //

@@ -140,7 +140,7 @@ func (l *limit) judgeStall(w window) {
 	s.add(w)
 	l.stalls++
 	l.stalling += w.length
-	severe := l.stalling >= persistent || float64(s.stall) >= stalledShare*float64(s.length)
+	severe := l.stalling >= persistent || s.mostlyStalled()
 	if l.stalls < cutWindows || !s.waited && !severe {
 		return
 	}
@@ -214,8 +214,7 @@ func (l *limit) expired() bool {
 func (l *limit) isPlateau(w window) bool {
 	allowedMore := l.holdLeft <= 0 && l.withReads() > (1+2*plateauRate)*l.lastCut
 	atLimit := math.Abs(w.rate(1)-l.lastCut) <= plateauRate*l.lastCut
-	otherWork := w.commits < (1-plateauRate)*(w.writes+w.reads)
-	return allowedMore && atLimit && otherWork
+	return allowedMore && atLimit && w.hasOtherWork()
 }
 
 // raise lets the next window try a higher rate, if w has used the present rate. If the work beside the commits mostly

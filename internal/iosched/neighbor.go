@@ -8,6 +8,14 @@ const (
 	// Another program is suspected if stalls last although the rate has fallen by the factor steepFall. A much lower
 	// limit excuses slow commits, so from the factor heldFall it suffices that work is held back.
 	heldFall = 12
+	// A disk is noisy if the share noisyShare of the windows has stalls. These stalls end most probes, and so keep the
+	// limit near the rate of the commits.
+	noisyShare = 0.15
+	// Work is squeezed if commits take more than the share squeezingShare of the limit. It may then never catch up.
+	squeezingShare = 0.5
+	// A trial begins if work is squeezed on a noisy disk for the share squeezedShare of squeezedSpans times futileTime.
+	// That takes at least 10 s, which outlasts the stalls of the search for a real limit.
+	squeezedShare, squeezedSpans = 0.4, 10
 	// The pause after a failed trial begins at holdMax, and grows by the factor holdGrowth up to trialPauseMax.
 	trialPauseMax = 5 * time.Minute
 	// A trial continues for as long as each averageTime delivers trialGain times the paced rate, and leaves commits the
@@ -25,6 +33,7 @@ const (
 type neighbor struct {
 	// These are moving averages over the time outside of trials.
 	stalled, held  float64 // the shares of the time with stalls, and with work that was held back
+	squeezed       float64 // the share of the time in which work was squeezed on a noisy disk
 	paced, commits float64 // the rates of all operations, and of commits
 	peak           float64 // the highest value of paced
 
@@ -32,6 +41,7 @@ type neighbor struct {
 	reached float64       // the rate of the trial's last averageTime
 	elapsed time.Duration // the length of the trial
 	recent  window        // the sum of the trial's windows that have not been judged
+	ranOut  bool          // in one of those windows, no work has wanted more than it got
 	pause   time.Duration // the time until the next trial may begin
 	backoff time.Duration // the length of the last pause
 }
@@ -48,12 +58,13 @@ func (n *neighbor) share(c Class, limit float64) float64 {
 // class or limited a frame.
 func (n *neighbor) judge(w window, limit float64, held bool) {
 	if n.trial {
-		n.judgeTrial(w)
+		n.judgeTrial(w, held)
 		return
 	}
 	weight := min(float64(w.length)/float64(futileTime), stalledShare/2) // one long stall proves nothing
 	n.stalled = averageShare(n.stalled, weight, w.showsStall())
 	n.held = averageShare(n.held, weight, held)
+	n.squeezed = averageShare(n.squeezed, weight/squeezedSpans, w.squeezed && n.isNoisy())
 	n.paced += 2 * weight * (w.rate(1) - n.paced)
 	n.commits += 2 * weight * (w.commitRate() - n.commits)
 	n.peak = max(n.peak, n.paced)
@@ -72,16 +83,21 @@ func averageShare(share, weight float64, holds bool) float64 {
 	return share - weight*share
 }
 
+func (n *neighbor) isNoisy() bool { return n.stalled >= noisyShare }
+
 // suspected reports whether another program may have pushed the node down to the given rate.
 func (n *neighbor) suspected(rate float64) bool {
 	stalls := n.stalled >= stalledShare && steepFall*rate <= max(n.peak, rateInitial)
 	starves := n.held >= stalledShare && heldFall*rate <= n.peak
-	return stalls || starves
+	squeezed := n.isNoisy() && n.squeezed >= squeezedShare
+	return stalls || starves || squeezed
 }
 
-func (n *neighbor) judgeTrial(w window) {
+func (n *neighbor) judgeTrial(w window, held bool) {
 	r := &n.recent
 	r.add(w)
+	wantsMore := held || w.hasOtherWork() || w.mostlyStalled()
+	n.ranOut = n.ranOut || !wantsMore
 	if r.length < averageTime {
 		return
 	}
@@ -89,12 +105,12 @@ func (n *neighbor) judgeTrial(w window) {
 	gained := n.reached >= trialGain*n.paced && r.commitRate() >= trialCommits*n.commits
 	if n.elapsed >= futileTime { // a shorter gain may only have filled the disk's queue
 		n.backoff = 0
-	} else if !gained {
+	} else if !gained && !n.ranOut { // a lack of work says nothing about the disk
 		n.backoff = min(max(holdGrowth*n.backoff, holdMax), trialPauseMax)
 		n.pause = n.backoff
 	}
 	n.elapsed += r.length
-	*r = window{}
+	*r, n.ranOut = window{}, false
 	if !gained || n.elapsed >= holdMax {
 		n.trial = false
 		n.stalled, n.held = 0, 0

@@ -1,7 +1,9 @@
 package iosched
 
 import (
+	"math/rand/v2"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -19,6 +21,92 @@ func TestOverloadCausesFewTrials(t *testing.T) {
 		if tried != want {
 			t.Errorf("with a peak of %.3g, trials took %v, want %v", peak, tried, want)
 		}
+	}
+}
+
+// A trial without a gain delays the next trial only if some work wanted more, or if the disk was full.
+func TestTrialThatRunsOutOfWorkHasNotFailed(t *testing.T) {
+	for _, c := range []struct {
+		name        string
+		held        bool
+		otherWrites float64
+		stall, want time.Duration
+	}{
+		{name: "no work", stall: 20 * ms},
+		{name: "work waits for its share", held: true, stall: 20 * ms, want: holdMax},
+		{name: "work waits for the disk", otherWrites: rate / 40, stall: 20 * ms, want: holdMax},
+		{name: "commits fill the disk", stall: 80 * ms, want: holdMax},
+	} {
+		n := neighbor{trial: true, paced: rate, commits: rate}
+		w := commitWindow(rate, 1)
+		w.writes += c.otherWrites
+		w.stall = c.stall
+		for range averageTime / windowLength {
+			n.judge(w, rate, c.held)
+		}
+		if n.trial || n.pause != c.want {
+			t.Errorf("%s: the trial continues: %v; the pause is %v, want %v", c.name, n.trial, n.pause, c.want)
+		}
+	}
+}
+
+// stallAtRandom blocks the disk again and again. The stalls and the gaps between them have exponential distributions
+// with the given means.
+func (b *bed) stallAtRandom(seed uint64, stall, gap time.Duration) {
+	b.running.Go(func() {
+		rng := rand.New(rand.NewPCG(seed, 3))
+		for !b.stop.Load() {
+			time.Sleep(time.Duration(rng.ExpFloat64() * float64(gap)))
+			b.disk.transfer(int64(rng.ExpFloat64() * stall.Seconds() * b.disk.rate))
+		}
+	})
+}
+
+// However often a disk stalls, a replica or a consumer must gain on the producers if the disk has the bandwidth. The
+// scheduler has never seen the disk's best rate, as after a restart.
+func TestNoiseStarvesNoWork(t *testing.T) {
+	for seed := range uint64(24) {
+		rng := rand.New(rand.NewPCG(seed, 1))
+		load := 1e6 + 14e6*rng.Float64()
+		stall := time.Duration(10+rng.IntN(20)) * ms
+		gap := time.Duration(30+rng.IntN(170)) * ms
+		class := []Class{CatchUp, Consumer}[seed%2]
+		runBed(t, Limits{}, &disk{rate: 125e6, latency: 2 * ms}, func(t *testing.T, b *bed) {
+			b.produce(load)
+			b.stallAtRandom(seed, stall, gap)
+			time.Sleep(10 * time.Second)
+			b.work(class)
+			if _, r := b.measure(time.Minute); r[class] < load || r[Commit] < 0.9*load {
+				t.Errorf("a load of %.3g, stalls of %v after %v: commits %.3g, %v %.3g", load, stall, gap, r[Commit],
+					class, r[class])
+			}
+		})
+	}
+}
+
+// A trial delays the commits on a disk whose limit is real. None may begin while the disk rarely stalls, while the
+// commits have a backlog, or while the waiting work gets more than the commits.
+func TestRealLimitCausesNoTrial(t *testing.T) {
+	for _, c := range []struct {
+		load          float64
+		sliced, noisy bool
+	}{{0.75, false, false}, {0.75, true, false}, {1.2, false, false}, {1.2, true, false}, {0.2, false, true}} {
+		runBed(t, Limits{}, &disk{rate: rate, sliced: c.sliced}, func(t *testing.T, b *bed) {
+			b.produce(c.load * rate)
+			b.work(CatchUp)
+			if c.noisy {
+				b.stallAtRandom(1, 10*ms, 150*ms)
+			}
+			for range time.Minute / windowLength {
+				time.Sleep(windowLength)
+				synctest.Wait()
+				trial := false
+				b.update(func() { trial = b.neighbor.trial })
+				if trial {
+					t.Fatalf("%+v: a trial has begun", c)
+				}
+			}
+		})
 	}
 }
 

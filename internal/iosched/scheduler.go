@@ -470,6 +470,7 @@ func (s *Scheduler) advance(now time.Duration) {
 	}
 	s.limit.judge(*w)
 	heldBack := max(s.fairWaited, s.commits.limited) >= s.windowStart
+	w.squeezed = s.isSqueezed()
 	s.neighbor.judge(*w, s.limit.rate, heldBack)
 	commitsStalled := w.stall >= stallMin && w.commits > 0
 	commitsSpaced := s.commits.spaced >= s.windowStart
@@ -479,6 +480,14 @@ func (s *Scheduler) advance(now time.Duration) {
 	}
 	*w = window{}
 	s.windowStart = now
+}
+
+// isSqueezed reports whether a fair class has waited in the current window while the limit left it less than the
+// commits take. Commits with a backlog do not count, because their own load explains their stalls.
+func (s *Scheduler) isSqueezed() bool {
+	leavesLittle := s.limit.committed > squeezingShare*s.limit.rate
+	keepsUp := s.commits.limited < s.windowStart
+	return leavesLittle && keepsUp && s.fairWaited >= s.windowStart
 }
 
 func (s *Scheduler) fairWaiting() bool {

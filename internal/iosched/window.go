@@ -19,6 +19,7 @@ type window struct {
 	committing    time.Duration // how long the operations of commits took, apart from their usual latency
 	waited        bool          // work has waited for tokens
 	wantsProbe    bool          // such work is worth a probe; see Class.probes
+	squeezed      bool          // see Scheduler.isSqueezed
 }
 
 func (w *window) add(o window) {
@@ -36,6 +37,12 @@ func (w *window) mostlyIdle() bool { return w.length >= quietAfter+2*w.stall }
 
 // showsStall reports whether the disk has delayed the window's work, so that the window's rate measures the disk.
 func (w *window) showsStall() bool { return w.stall >= stallMin && !w.mostlyIdle() }
+
+// mostlyStalled reports whether stalls took the share stalledShare of the window.
+func (w *window) mostlyStalled() bool { return float64(w.stall) >= stalledShare*float64(w.length) }
+
+// hasOtherWork reports whether work other than commits had a noticeable part in the window.
+func (w *window) hasOtherWork() bool { return w.commits < (1-plateauRate)*(w.writes+w.reads) }
 
 // rate returns the cost per second of all operations, with reads at the given price.
 func (w *window) rate(readPrice float64) float64 {
