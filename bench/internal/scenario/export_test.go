@@ -17,6 +17,7 @@ import (
 // partition then accepts records, and keeps its leader.
 func (f Fault) WithUpgrade(ctx context.Context, dyno string) Fault {
 	set, victimRuns := f.set, f.NeedsNetwork && f.CatchUp == nil || f.NeedsDisks
+	linkIsBroken := f.NeedsNetwork && f.Probed
 	f.Length, f.Probed = 10*time.Second, false
 	f.set = func(r *faultRun, on bool) error {
 		if err := set(r, on); err != nil || on != (f.CatchUp == nil) {
@@ -38,6 +39,11 @@ func (f Fault) WithUpgrade(ctx context.Context, dyno string) Fault {
 		}
 		if victimRuns {
 			if err := r.awaitVictim(ctx); err != nil {
+				return err
+			}
+		}
+		if linkIsBroken { // The victim is healthy, so it must get its leaderships back when it has caught up.
+			if _, err := r.awaitPreferredLeaders(ctx); err != nil {
 				return err
 			}
 		}
