@@ -93,6 +93,17 @@ func (n *neighbor) suspected(rate float64) bool {
 	return stalls || starves || squeezed
 }
 
+// postpone delays the next trial after a trial that has ended early. The cause of a trial must always be seen anew. A
+// pause is added unless the disk had time to spare, because a lack of work says nothing about the limit.
+func (n *neighbor) postpone() {
+	n.squeezed = 0
+	if n.ranOut && !n.recent.mostlyStalled() {
+		return
+	}
+	n.backoff = min(max(holdGrowth*n.backoff, holdMax), trialPauseMax)
+	n.pause = n.backoff
+}
+
 func (n *neighbor) judgeTrial(w window, held bool) {
 	r := &n.recent
 	r.add(w)
@@ -105,9 +116,8 @@ func (n *neighbor) judgeTrial(w window, held bool) {
 	gained := n.reached >= trialGain*n.paced && r.commitRate() >= trialCommits*n.commits
 	if n.elapsed >= futileTime { // a shorter gain may only have filled the disk's queue
 		n.backoff = 0
-	} else if !gained && !n.ranOut { // a lack of work says nothing about the disk
-		n.backoff = min(max(holdGrowth*n.backoff, holdMax), trialPauseMax)
-		n.pause = n.backoff
+	} else if !gained {
+		n.postpone()
 	}
 	n.elapsed += r.length
 	*r, n.ranOut = window{}, false

@@ -24,28 +24,37 @@ func TestOverloadCausesFewTrials(t *testing.T) {
 	}
 }
 
-// A trial without a gain delays the next trial only if some work wanted more, or if the disk was full.
+// A trial without a gain is followed by a pause only if some work wanted more, or if the disk was full. In any case,
+// work must be squeezed anew before the next trial.
 func TestTrialThatRunsOutOfWorkHasNotFailed(t *testing.T) {
+	idle := commitWindow(rate, 1)
+	idle.stall = 20 * ms
+	working, full := idle, idle
+	working.writes += rate / 40
+	full.stall = 90 * ms
+	var n neighbor // is shared, because no trial may inherit anything from the trial before it
 	for _, c := range []struct {
-		name        string
-		held        bool
-		otherWrites float64
-		stall, want time.Duration
+		name    string
+		held    bool
+		windows [averageTime / windowLength]window
+		want    time.Duration
 	}{
-		{name: "no work", stall: 20 * ms},
-		{name: "work waits for its share", held: true, stall: 20 * ms, want: holdMax},
-		{name: "work waits for the disk", otherWrites: rate / 40, stall: 20 * ms, want: holdMax},
-		{name: "commits fill the disk", stall: 80 * ms, want: holdMax},
+		{"no work", false, [...]window{idle, idle, idle, idle}, 0},
+		{"work waits for its share", true, [...]window{idle, idle, idle, idle}, holdMax},
+		{"work has a gap", false, [...]window{working, idle, working, working}, 0},
+		{"work waits for the disk", false, [...]window{working, working, working, working}, holdMax},
+		{"commits wait behind the work", false, [...]window{working, full, working, working}, holdMax},
+		{"the disk was full before a gap", false, [...]window{full, full, full, idle}, holdMax},
 	} {
-		n := neighbor{trial: true, paced: rate, commits: rate}
-		w := commitWindow(rate, 1)
-		w.writes += c.otherWrites
-		w.stall = c.stall
-		for range averageTime / windowLength {
+		n.trial = true
+		n.paced, n.commits = rate, rate
+		n.squeezed = 1
+		n.elapsed, n.pause, n.backoff = 0, 0, 0
+		for _, w := range c.windows {
 			n.judge(w, rate, c.held)
 		}
-		if n.trial || n.pause != c.want {
-			t.Errorf("%s: the trial continues: %v; the pause is %v, want %v", c.name, n.trial, n.pause, c.want)
+		if n.trial || n.pause != c.want || n.squeezed != 0 {
+			t.Errorf("%s: %+v; want an ended trial, no squeezed work and a pause of %v", c.name, n, c.want)
 		}
 	}
 }
@@ -84,8 +93,8 @@ func TestNoiseStarvesNoWork(t *testing.T) {
 	}
 }
 
-// A trial delays the commits on a disk whose limit is real. None may begin while the disk rarely stalls, while the
-// commits have a backlog, or while the waiting work gets more than the commits.
+// A trial delays the commits on a disk whose limit is real. Work that is squeezed must not cause one while the disk
+// rarely stalls, or while the commits have a backlog. Nor may work that gets more than the commits.
 func TestRealLimitCausesNoTrial(t *testing.T) {
 	for _, c := range []struct {
 		load          float64
