@@ -93,7 +93,7 @@ func (n *neighbor) suspected(rate float64) bool {
 	return stalls || starves || squeezed
 }
 
-// postpone delays the next trial after a trial that has ended early. The cause of a trial must always be seen anew. A
+// postpone delays the next trial after a trial that has ended early. It resets the average of squeezed work. A
 // pause is added unless the disk had time to spare, because a lack of work says nothing about the limit.
 func (n *neighbor) postpone() {
 	n.squeezed = 0

@@ -25,7 +25,7 @@ func TestOverloadCausesFewTrials(t *testing.T) {
 }
 
 // A trial without a gain is followed by a pause only if some work wanted more, or if the disk was full. In any case,
-// work must be squeezed anew before the next trial.
+// the average of squeezed work is reset.
 func TestTrialThatRunsOutOfWorkHasNotFailed(t *testing.T) {
 	idle := commitWindow(rate, 1)
 	idle.stall = 20 * ms
