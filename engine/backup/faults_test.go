@@ -23,7 +23,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 // failing is a Place that fails after a number of objects.
@@ -154,14 +153,14 @@ func TestDeletedMeanwhile(t *testing.T) {
 	})
 }
 
-// paced makes a consumer pause after each fetch. A client repeats a refused fetch at once, which would stop the clock.
-var paced = kgo.WithHooks(afterRequest{kmsg.Fetch, func() { time.Sleep(20 * time.Millisecond) }})
+// retryOften makes a consumer repeat a refused fetch after 20 ms, so that it notices if a topic is open only briefly.
+var retryOften = kgo.RetryBackoffFn(func(int) time.Duration { return 20 * time.Millisecond })
 
 // closed checks that clients cannot read a topic.
 func (c *cluster) closed(topic string) {
 	c.t.Helper()
 	cl := c.client(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {0: kgo.NewOffset().AtStart()}}),
-		kgo.KeepRetryableFetchErrors(), paced)
+		kgo.KeepRetryableFetchErrors())
 	defer cl.Close()
 	for ctx := soon(c.t); ; {
 		fs := cl.PollFetches(ctx)
@@ -219,7 +218,8 @@ func TestRestoreGoesOn(t *testing.T) {
 			c.closed("orders")
 			c.closed("other")
 			if consumer == nil {
-				consumer = c.client(kgo.ConsumerGroup("g"), kgo.ConsumeTopics("orders"), kgo.DisableAutoCommit(), paced)
+				consumer = c.client(kgo.ConsumerGroup("g"), kgo.ConsumeTopics("orders"), kgo.DisableAutoCommit(),
+					retryOften, kgo.RequestRetries(1000))
 			}
 			until, cancel := context.WithTimeout(t.Context(), time.Second) // so that it joins its group
 			if fs := consumer.PollFetches(until); fs.NumRecords() > 0 {
