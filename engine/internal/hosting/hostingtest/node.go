@@ -97,14 +97,15 @@ func (n *Node) Host(s hosting.Spec) *hosting.Replica {
 	return r
 }
 
-// Fill appends the given number of batches, with one record each, and waits until they are committed. The value of a
-// record names its partition and offset, and is padded to the given size in bytes.
+// Fill appends the given number of batches, with one record each, and waits until the group's Status shows them as
+// applied. The value of a record names its partition and offset, and is padded to the given size in bytes.
 func (n *Node) Fill(r *hosting.Replica, count, size int) {
 	n.t.Helper()
 	for range count {
 		label := label(r, r.Offsets().LogEnd)
 		n.must(Append(r, append(label, make([]byte, max(0, size-len(label)))...)))
 	}
+	n.must(r.Group.Call(n.t.Context(), func() {})) // the worker replies to an append before it updates the Status
 }
 
 // Verify reads a replica that only Fill has written to. The replica must hold exactly the offsets [from, to), and each
